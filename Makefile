@@ -156,7 +156,7 @@ proto: ## regenerate the code of keelson's own gRPC service; needs protoc
 	go build -o $(KEELSON_CACHE)/bin/ google.golang.org/protobuf/cmd/protoc-gen-go
 	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
 	PATH="$(KEELSON_CACHE)/bin:$$PATH" protoc --go_out=. --go_opt=paths=source_relative \
-		--go-grpc_out=. --go-grpc_opt=paths=source_relative pkg/historypb/history.proto
+		--go-grpc_out=. --go-grpc_opt=paths=source_relative pkg/historypb/*.proto
 
 test-%: ## run a suite against real programs; make -C test lists them
 	$(MAKE) -C test $(WITH_$*) $*

@@ -49,6 +49,7 @@ func (r *Report) Judge() {
 	}
 	r.judgeSpace()
 	r.judgeProtection()
+	r.judgePurges()
 	r.judgeOrigin()
 	r.judgeBackups()
 	r.judgeContinuous()

@@ -37,6 +37,8 @@ type Storage struct {
 	BesideData bool      `json:"beside_data,omitempty"` // on the data's file system
 	Oldest     time.Time `json:"oldest,omitzero"`
 
+	RetentionSeconds float64 `json:"retention_seconds,omitempty"` // about how long a deleted value stays in it
+
 	Undeletable bool `json:"undeletable,omitempty"` // it refuses deletions
 	Versioned   bool `json:"versioned,omitempty"`   // it keeps deleted objects, and is not known to expire them
 }
@@ -108,6 +110,9 @@ func (r *Report) judgeProtection() {
 func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient = nil, nil, nil
+		if n.Purge != nil {
+			n.Purge.hide()
+		}
 		if n.Backup != nil {
 			n.Backup.Location = ""
 		}

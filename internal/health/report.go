@@ -135,6 +135,7 @@ type Node struct {
 	Archive      *Archive             `json:"object_history,omitempty"` // nil if it is off, or if Protection is nil
 	Protection   *Protection          `json:"protection,omitempty"`     // nil for an older release
 	Origin       *Origin              `json:"origin,omitempty"`         // nil without backups, and for tenants
+	Purge        *Purge               `json:"purge,omitempty"`          // nil for an older release
 	Witness      *Witness             `json:"witness,omitempty"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size

@@ -36,7 +36,7 @@ type answer struct {
 // Answer answers a request with a query. Versions up to the revision hidden belong to an earlier
 // tenant. After archive.ErrDropped, or a compaction of the log, a new History may succeed.
 func Answer(ctx context.Context, h *pack.History, r *historypb.VersionsRequest, hidden int64, send func(*historypb.VersionsResponse) error) error {
-	a := &answer{Query: proto.CloneOf(r.Query), history: h, ranges: rangesOf(r.Ranges), hidden: hidden, page: page{history: h, send: send}}
+	a := &answer{Query: proto.CloneOf(r.Query), history: h, ranges: RangesOf(r.Ranges), hidden: hidden, page: page{history: h, send: send}}
 	a.Until = min(cmp.Or(a.Until, h.Current), h.Current)
 	if a.Pick == historypb.Query_MOMENT {
 		return a.moment(ctx)
@@ -64,7 +64,8 @@ func Answer(ctx context.Context, h *pack.History, r *historypb.VersionsRequest, 
 	return a.byPick(ctx, packs)
 }
 
-func rangesOf(wanted []*historypb.Range) pack.Ranges {
+// RangesOf returns the keys of a request.
+func RangesOf(wanted []*historypb.Range) pack.Ranges {
 	ranges := make([]pack.Range, len(wanted))
 	for i, r := range wanted {
 		ranges[i] = pack.Range{From: string(r.Key), End: cmp.Or(string(r.RangeEnd), string(r.Key)+"\x00")}

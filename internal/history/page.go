@@ -75,7 +75,7 @@ func (p *page) add(it *item) error {
 		m.CreateRevision = v.Revision
 	}
 	if v.Thinned > 0 {
-		m.Thinned, m.ThinnedUntil = int64(v.Thinned), v.Last
+		m.Thinned, m.ThinnedUntil, m.Purged = int64(v.Thinned), v.Last, v.Is(pack.Purged)
 	}
 	if it.detail != brief && !m.Deleted {
 		p.want(blank{v, m, false})

@@ -27,6 +27,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/purge"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -105,6 +106,8 @@ type progress struct {
 	gap     bool      // the next segment does not follow the last one
 	last    segment   // the newest one, even if it has disappeared
 	unsaved []unsaved // in order
+
+	purges purge.List
 
 	stamps wallclock.Stamps[segment] // not for readers of a copy
 	said   map[string]bool           // the problems that were logged; not for readers of a copy

@@ -101,7 +101,7 @@ func (r *reader) open(segments []segment) (packs []*pack.Pack, err error) {
 // openOne indexes a plain segment in the spool.
 func (r *reader) openOne(s segment) (*pack.Pack, error) {
 	file := pack.File{
-		Size: s.bytes, Decoder: &r.decoder, Until: r.compacted,
+		Size: s.bytes, Decoder: &r.decoder, Until: r.compacted, Purged: r.purged,
 		ReadAt:  func(offset, length int64) ([]byte, error) { return r.slice(s, offset, length) },
 		Damaged: func(err error) error { return r.blame(s, err) },
 	}
@@ -164,6 +164,9 @@ func (r *reader) plainRecords(s segment, fn func(*eventlog.Record) error) error 
 		var record eventlog.Record
 		if record, payload, err = codec.Next(payload); err != nil {
 			return &DamagedError{s, err}
+		}
+		if record.Kind == eventlog.KindPut && r.purged(record.Key, record.Revision.Main) {
+			record.Value = []byte(PurgedValue)
 		}
 		if record.Revision.Main <= r.compacted { // otherwise the log has the record, or will have it
 			err = fn(&record)

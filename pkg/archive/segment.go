@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/format/purge"
 )
 
 // segmentBytes is about how much a plain segment has before it is compressed. Package segment has the
@@ -154,6 +156,7 @@ type View struct {
 	compacted int64
 	gap       bool
 	indexed   map[segment]*spooled // plain segments as packs
+	purges    purge.List
 }
 
 // NewView returns what blobs has for data with this compact revision. It changes nothing.

@@ -29,6 +29,7 @@ Inspect and restore Kubernetes objects:
   log, diff  show what changed, when, and which program changed it
   undo       return objects to how they were
   undelete   restore deleted objects
+  purge      erase past versions, such as a leaked Secret
   top        show storage usage
   web        browse objects and changes in a web UI
 `

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -33,6 +35,10 @@ type generation struct {
 
 	failed chan error // why it cannot go on; has room for one
 
+	purgeRecorded chan struct{}                // wakes runPurges; has room for one
+	noticed       int64                        // the last revision that noticePurge has seen; the committer's
+	purged        atomic.Pointer[health.Purge] // the progress of runPurges
+
 	// Each context ends one step of the stop.
 	endHub, endWorkers, endStore context.CancelFunc
 
@@ -43,7 +49,7 @@ type generation struct {
 }
 
 func (b *backend) newGeneration(data driver.Log) *generation {
-	return &generation{backend: b, data: data, failed: make(chan error, 1)}
+	return &generation{backend: b, data: data, failed: make(chan error, 1), purgeRecorded: make(chan struct{}, 1)}
 }
 
 // load builds the index from the data and whatever lives on it.
@@ -114,6 +120,7 @@ func (g *generation) applied(a store.Applied) {
 		g.lessor.Revoked(id)
 	}
 	g.hub.Publish(a.Revision, a.Events, a.NoPrev)
+	g.noticePurge(a)
 	if a.AuthChanged {
 		g.hub.Recheck()
 	}
@@ -162,6 +169,10 @@ func (g *generation) run() {
 			}
 		case <-workers.Done():
 		}
+		return nil
+	})
+	g.workersDone.Go(func() error {
+		g.runPurges(workers)
 		return nil
 	})
 	g.hubDone.Go(func() error { return g.hub.Run(hubCtx) })

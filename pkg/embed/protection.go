@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -53,6 +54,7 @@ func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
 	s.describeSpace(n)
 	n.ExpiringClient = s.expiringClient()
+	n.Purge = s.backend.newest().describePurge()
 	n.Origin = s.set.backups.Origin()
 	if h := s.backend.history; h != nil && h.Active() {
 		stats := h.Stats()
@@ -63,11 +65,13 @@ func (s *Server) describeProtection(n *health.Node) {
 	}
 	if n.Backup != nil {
 		n.Backup.Location, n.Backup.BesideData = s.set.backups.SnapshotLocation()
+		n.Backup.RetentionSeconds = s.set.backups.SnapshotLifetime().Seconds()
 		n.Backup.Versioned = s.set.backups.KeepsDeleted(n.Backup.Location)
 	}
 	if n.Continuous != nil {
 		n.Continuous.IntervalSeconds = s.set.Backup.ContinuousInterval.Seconds()
 		n.Continuous.Location, n.Continuous.BesideData = s.set.backups.ContinuousLocation()
+		n.Continuous.RetentionSeconds = continuous.Lifetime(s.set.Backup.ContinuousRetention).Seconds()
 		n.Continuous.Versioned = s.set.backups.KeepsDeleted(n.Continuous.Location)
 	}
 }

@@ -588,8 +588,10 @@ type Version struct {
 	// It wrote or deleted an object that a controller replaces routinely.
 	Turnover bool `protobuf:"varint,14,opt,name=turnover,proto3" json:"turnover,omitempty"`
 	// The program that wrote it, if that is known, and the size of its value.
-	Writer        []byte `protobuf:"bytes,15,opt,name=writer,proto3" json:"writer,omitempty"`
-	Size          int32  `protobuf:"varint,16,opt,name=size,proto3" json:"size,omitempty"`
+	Writer []byte `protobuf:"bytes,15,opt,name=writer,proto3" json:"writer,omitempty"`
+	Size   int32  `protobuf:"varint,16,opt,name=size,proto3" json:"size,omitempty"`
+	// The thinned versions were purged on request.
+	Purged        bool `protobuf:"varint,20,opt,name=purged,proto3" json:"purged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -736,6 +738,13 @@ func (x *Version) GetSize() int32 {
 	return 0
 }
 
+func (x *Version) GetPurged() bool {
+	if x != nil {
+		return x.Purged
+	}
+	return false
+}
+
 var File_pkg_historypb_history_proto protoreflect.FileDescriptor
 
 const file_pkg_historypb_history_proto_rawDesc = "" +
@@ -790,7 +799,7 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\acurrent\x18\x01 \x01(\x03R\acurrent\x12\x1c\n" +
 	"\tcompacted\x18\x02 \x01(\x03R\tcompacted\x12\x16\n" +
 	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\x12\x18\n" +
-	"\aqueries\x18\x04 \x01(\bR\aqueries\"\xba\x03\n" +
+	"\aqueries\x18\x04 \x01(\bR\aqueries\"\xd2\x03\n" +
 	"\aVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12!\n" +
@@ -808,7 +817,8 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\bdeleting\x18\r \x01(\bR\bdeleting\x12\x1a\n" +
 	"\bturnover\x18\x0e \x01(\bR\bturnover\x12\x16\n" +
 	"\x06writer\x18\x0f \x01(\fR\x06writer\x12\x12\n" +
-	"\x04size\x18\x10 \x01(\x05R\x04sizeB\t\n" +
+	"\x04size\x18\x10 \x01(\x05R\x04size\x12\x16\n" +
+	"\x06purged\x18\x14 \x01(\bR\x06purgedB\t\n" +
 	"\a_before2b\n" +
 	"\aHistory\x12W\n" +
 	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"

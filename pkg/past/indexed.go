@@ -34,7 +34,7 @@ type storedVersion struct {
 	time                     int64  // in nanoseconds since 1970; 0 is not known
 	sum                      uint64 // of the value
 	thinned, thinnedUntil    int64
-	deleted                  bool
+	deleted, purged          bool
 	part                     int // the last call of extend that found this version again
 	valueRef
 }
@@ -79,6 +79,7 @@ func (c *indexedReader) add(v *Version) error {
 
 func (c *indexedReader) store(v *Version, sum uint64) (s storedVersion, err error) {
 	s = storedVersion{revision: v.Revision, created: v.Created, lease: v.Lease, sum: sum, deleted: v.Deleted, thinned: v.Thinned, thinnedUntil: v.ThinnedUntil}
+	s.purged = v.Purged
 	if !v.Time.IsZero() {
 		s.time = v.Time.UnixNano()
 	}
@@ -120,6 +121,7 @@ func (c *indexedReader) each(sel Selection, fn func(key string) error) error {
 // read returns a version of a key with its value.
 func (c *indexedReader) read(key string, s storedVersion) (v Version, err error) {
 	v = Version{Key: []byte(key), Revision: s.revision, Created: s.created, Lease: s.lease, Deleted: s.deleted, Thinned: s.thinned, ThinnedUntil: s.thinnedUntil}
+	v.Purged = s.purged
 	if i := c.gapOf(s.revision); i >= 0 {
 		v.Unseen = c.gaps[i].after
 	}

@@ -28,6 +28,9 @@ var ErrCompacted = errors.New("it was compacted")
 // ErrThinned means that a full history has given up the version that a key had at the revision.
 var ErrThinned = errors.New("its versions from that time were thinned out, because the history was full")
 
+// ErrPurged means that the version that a key had at the revision was removed on request.
+var ErrPurged = errors.New("its versions from that time were purged")
+
 // ErrFuture means that the source has not reached the revision.
 var ErrFuture = errors.New("it is newer than the newest")
 
@@ -60,11 +63,24 @@ type Version struct {
 	// Thinned is the number of versions, from Revision to ThinnedUntil, that a full history has
 	// given up. Value is then archive.ThinnedValue, and so is Before of the next version.
 	Thinned, ThinnedUntil int64
+	// Purged says that they were removed on request instead. The value is then archive.PurgedValue.
+	Purged bool
 
 	// Brief is set if Selection.Pick has left out Before, and perhaps Value, Created and Lease.
 	Brief *Brief
 	// Tally is set if this is no version, but a count of writes to keys like Key. See PickWrites.
 	Tally *Tally
+}
+
+// Missing returns ErrPurged or ErrThinned if v stands for versions without values, and otherwise nil.
+func (v *Version) Missing() error {
+	switch {
+	case v.Purged:
+		return ErrPurged
+	case v.Thinned > 0:
+		return ErrThinned
+	}
+	return nil
 }
 
 // Brief describes a version of a Kubernetes object without its values.
@@ -191,5 +207,5 @@ func (s Selection) checkThinned(v *Version, revision int64) error {
 	if v.Thinned == 0 || s.Thinned {
 		return nil
 	}
-	return fmt.Errorf("%q at revision %d: %w", v.Key, revision, ErrThinned)
+	return fmt.Errorf("%q at revision %d: %w", v.Key, revision, v.Missing())
 }

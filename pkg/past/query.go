@@ -257,7 +257,7 @@ func versionsIn(resp *historypb.VersionsResponse) iter.Seq[*Version] {
 		for _, m := range resp.Versions {
 			v := &Version{
 				Key: m.Key, Value: m.Value, Revision: m.ModRevision, Created: m.CreateRevision, Lease: m.Lease, Deleted: m.Deleted,
-				Time: timeOf(m.Time), Before: m.Before, Thinned: m.Thinned, ThinnedUntil: m.ThinnedUntil,
+				Time: timeOf(m.Time), Before: m.Before, Thinned: m.Thinned, ThinnedUntil: m.ThinnedUntil, Purged: m.Purged,
 			}
 			if m.Brief {
 				v.Brief = &Brief{Status: m.Status, Deleting: m.Deleting, Turnover: m.Turnover, Writer: string(m.Writer), Size: int64(m.Size)}

@@ -54,7 +54,7 @@ type disk struct {
 
 	walMu sync.Mutex
 	wal   *wal.WAL // walMu, once it is open; nil: a write has closed it, and waits for space
-	torn  bool     // walMu; a write has found no space, and may have left a part
+	torn  bool     // walMu; the WAL was replaced, or a write has found no space and may have left a part
 	from  uint64   // walMu; the mark from which the WAL was opened after that
 
 	starved atomic.Bool           // a write waits for space

@@ -471,6 +471,9 @@ func moveDatabase(from, dir string) error {
 	if _, err := os.Stat(database); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if err := os.RemoveAll(filepath.Join(dir, layout.Purged)); err != nil { // the leader may not have erased its pages
+		return err
+	}
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		if err := os.Remove(filepath.Join(dir, sqlite.FileName+suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -507,6 +510,23 @@ func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapsho
 	if err != nil {
 		return err
 	}
+	renewed := &raftpb.HardState{Term: new(state.GetTerm()), Vote: new(state.GetVote()), Commit: &meta.Index}
+	if meta.Term > state.GetTerm() {
+		renewed.Term, renewed.Vote = &meta.Term, new(uint64(0))
+	}
+	mark := markFile{Members: meta.Members}
+	if meta.Head.Position > 0 { // else nothing is known of it
+		mark.Position = &meta.Head.Position
+	}
+	if err := mark.write(raftDir, meta.Index); err != nil {
+		return err
+	}
+	return replaceWAL(raftDir, metadata, &walpb.Snapshot{Index: &meta.Index, Term: &meta.Term, ConfState: meta.Conf}, renewed, nil)
+}
+
+// replaceWAL replaces a closed WAL with one that begins at mark. After eventlog.ErrFailed, only finishWAL
+// makes one of them usable.
+func replaceWAL(raftDir string, metadata []byte, mark *walpb.Snapshot, state *raftpb.HardState, entries []*raftpb.Entry) error {
 	at, _ := walOf(raftDir)
 	next := at + ".next"
 	if err := os.RemoveAll(next); err != nil {
@@ -516,20 +536,12 @@ func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapsho
 	if err != nil {
 		return err
 	}
-	renewed := &raftpb.HardState{Term: new(state.GetTerm()), Vote: new(state.GetVote()), Commit: &meta.Index}
-	if meta.Term > state.GetTerm() {
-		renewed.Term, renewed.Vote = &meta.Term, new(uint64(0))
-	}
-	mark := markFile{Members: meta.Members}
-	if meta.Head.Position > 0 { // else nothing is known of it
-		mark.Position = &meta.Head.Position
-	}
-	err = mark.write(raftDir, meta.Index)
+	err = w.Save(state, nil)
 	if err == nil {
-		err = w.Save(renewed, nil)
+		err = w.SaveSnapshot(mark)
 	}
-	if err == nil {
-		err = w.SaveSnapshot(&walpb.Snapshot{Index: &meta.Index, Term: &meta.Term, ConfState: meta.Conf})
+	if err == nil && len(entries) > 0 {
+		err = w.Save(state, entries)
 	}
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
@@ -544,7 +556,10 @@ func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapsho
 	if err := os.Rename(at, at+".old"); err != nil {
 		return err
 	}
-	return finishWAL(raftDir)
+	if err := finishWAL(raftDir); err != nil {
+		return fmt.Errorf("%w: %w", eventlog.ErrFailed, err)
+	}
+	return nil
 }
 
 // finishWAL takes the new WAL into use once the old one is put aside.

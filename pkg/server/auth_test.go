@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/historypb"
 )
 
 // withUsers adds the users root and u, who may use the keys from a to b, and turns
@@ -128,6 +129,8 @@ var refusals = map[string][2]codes.Code{
 	"/etcdserverpb.Auth/RoleGrantPermission":  {codes.InvalidArgument, codes.PermissionDenied},
 	"/etcdserverpb.Auth/RoleRevokePermission": {codes.InvalidArgument, codes.PermissionDenied},
 
+	"/keelson.history.v1.Purge/Purge": {codes.InvalidArgument, codes.PermissionDenied},
+
 	"/v3lockpb.Lock/Lock":             {codes.Unknown, codes.Unknown},
 	"/v3lockpb.Lock/Unlock":           {codes.Unknown, codes.Unknown},
 	"/v3electionpb.Election/Campaign": {codes.Unknown, codes.Unknown},
@@ -149,6 +152,9 @@ func requestOf(t *testing.T, method protoreflect.MethodDescriptor) proto.Message
 		t.Fatal(err)
 	}
 	m := kind.New()
+	if r, ok := m.Interface().(*historypb.PurgeRequest); ok {
+		r.Ranges = []*historypb.Range{{Key: []byte("k")}}
+	}
 	for field := range map[string]bool{"key": true, "name": true, "user": true, "role": true, "ID": true, "keys": true, "success": true, "leader": true, "action": true, "perm": true, "lease": true, "TTL": true, "peerURLs": true} {
 		f := m.Descriptor().Fields().ByName(protoreflect.Name(field))
 		switch {

@@ -154,6 +154,7 @@ var methods = named(map[string]*method{
 	pb.Watch_Watch_FullMethodName: {perms: perWatch},
 
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
+	historypb.Purge_Purge_FullMethodName:      {perms: validated(checkPurge, needs(purgePerms)), sideEffects: true},
 
 	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 

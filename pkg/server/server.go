@@ -296,6 +296,7 @@ func (s *Server) Register(g *grpc.Server) {
 	pb.RegisterClusterServer(g, &clusterServer{Server: s})
 	pb.RegisterAuthServer(g, &authServer{Server: s})
 	historypb.RegisterHistoryServer(g, &historyServer{Server: s})
+	historypb.RegisterPurgeServer(g, &purgeServer{Server: s})
 	v3lockpb.RegisterLockServer(g, &lockServer{claims: newClaims(s)})
 	v3electionpb.RegisterElectionServer(g, &electionServer{claims: newClaims(s)})
 	healthpb.RegisterHealthServer(g, healthServer{s.health, s.stopping})

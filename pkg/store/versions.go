@@ -99,7 +99,9 @@ func (s *Store) archived(ctx context.Context, st *state) (*archive.View, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%w: the history cannot be read: %w", ErrUnavailable, err)
 	}
-	return view, nil
+	purges, err := s.Purges(ctx)
+	view.Mask(purges)
+	return view, err
 }
 
 // readArchive calls fn with the archived records that are in spans.

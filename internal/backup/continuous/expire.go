@@ -215,3 +215,6 @@ func (b *Backup) checkChain(ctx context.Context, t *objects, base fullCopy) erro
 	}
 	return b.chain(ctx, t, manifest.ID, eventlog.Position(base.position), ignore)
 }
+
+// Lifetime returns how long a deleted value stays: until the next full copy is older than the retention.
+func Lifetime(retention time.Duration) time.Duration { return min(fullInterval, retention) + retention }

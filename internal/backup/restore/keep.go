@@ -28,11 +28,15 @@ func Kept(dir string) (paths []string, highest int64) {
 	paths, _ = durable.Match(dir, keptPrefix+"*") // the next copy reports an unusable directory
 	paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(filepath.Base(path), ".part-") })
 	for _, path := range paths {
-		var revision int64
-		_, _ = fmt.Sscanf(filepath.Base(path), keptPrefix+"%d", &revision) // 0 if it was renamed
-		highest = max(highest, revision)
+		highest = max(highest, KeptRevision(path))
 	}
 	return paths, highest
+}
+
+// KeptRevision returns the revision in the name of a copy.
+func KeptRevision(path string) (revision int64) {
+	_, _ = fmt.Sscanf(filepath.Base(path), keptPrefix+"%d", &revision) // 0 if it was renamed
+	return revision
 }
 
 // KeptName returns an unused path in dir for a copy of the data at a revision.

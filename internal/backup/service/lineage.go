@@ -194,3 +194,9 @@ func (s *Service) Acknowledge(ctx context.Context) {
 		s.keeper.Acknowledge(ctx)
 	}
 }
+
+// SnapshotLifetime returns about how long a scheduled snapshot stays.
+func (s *Service) SnapshotLifetime() time.Duration {
+	const leastKept = 3 // with a retention by age
+	return max(s.retention.Age, time.Duration(cmp.Or(s.retention.Count, leastKept))*s.longestGap())
+}

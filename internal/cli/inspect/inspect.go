@@ -1,5 +1,5 @@
 // Package inspect implements the commands for Kubernetes objects: get, ls, log,
-// diff, undelete, undo, top and web. They parse flags and print; the packages in internal/kube do the work.
+// diff, undelete, undo, purge, top and web. They parse flags and print; the packages in internal/kube do the work.
 package inspect
 
 import (
@@ -14,7 +14,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
-	return []*cobra.Command{newGet(environ), newLs(environ), newTop(environ), newLog(environ), newUndelete(environ), newUndo(environ), newDiff(environ), newWeb(environ)}
+	return []*cobra.Command{newGet(environ), newLs(environ), newTop(environ), newLog(environ), newUndelete(environ), newUndo(environ), newPurge(environ), newDiff(environ), newWeb(environ)}
 }
 
 // retrying is cli.ReadOnly, but starts over if a compaction overtakes the read. run must print its result only after reading.

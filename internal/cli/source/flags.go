@@ -50,6 +50,8 @@ type Flags struct {
 // defaultServer is the source if none is given.
 const defaultServer = "http://127.0.0.1:2379"
 
+const defaultSource = "(default " + defaultServer + ", or if nothing listens there, the service that keelson's packages install)"
+
 // AddFlags adds the flags that select the sources.
 func AddFlags(cmd *cobra.Command, environ []string) *Flags {
 	o := &Flags{cmd: cmd, environ: environ, servers: make(map[string]bool)}
@@ -57,8 +59,7 @@ func AddFlags(cmd *cobra.Command, environ []string) *Flags {
 	f := cmd.Flags()
 	f.SortFlags = false
 	f.StringArrayVar(&o.From, "from", nil, "`source` to read: a server, data directory, database, snapshot or continuous backup, "+
-		"or a directory of snapshots; several are read as one history; or KEELSON_FROM "+
-		"(default "+defaultServer+", or if nothing listens there, the service that keelson's packages install)")
+		"or a directory of snapshots; several are read as one history; or KEELSON_FROM "+defaultSource)
 	f.Func("endpoints", "--from, as other commands name a server", func(text string) error {
 		if text == "" {
 			return errors.New("name a server's client URL")
@@ -87,6 +88,38 @@ func AddObjectFlags(cmd *cobra.Command, environ []string) *Flags {
 		"a key that ends with / or * selects all keys with that prefix")
 	f.BoolVar(&o.ShowSecrets, "show-secrets", false, "print the values of Secrets")
 	return o
+}
+
+// AddServerFlags is AddObjectFlags for a command that changes a running server, and reads no values.
+func AddServerFlags(cmd *cobra.Command, environ []string) *Flags {
+	o := AddObjectFlags(cmd, environ)
+	cmd.Flags().Lookup("from").Usage = "client `URL` of a server; or KEELSON_FROM " + defaultSource
+	for _, name := range []string{"encryption-provider-config", "timeline", cli.IdentityFlag, "selector", "show-secrets"} {
+		cmd.Flags().Lookup(name).Hidden = true
+	}
+	return o
+}
+
+// OpenServer is Open for AddServerFlags. Closing the Reader closes the Session.
+func (o *Flags) OpenServer(ctx context.Context) (*Reader, *Session, error) {
+	if o.cmd.Flags().Changed("selector") {
+		return nil, nil, config.Usagef("%s does not select by labels: name the objects", o.cmd.Name())
+	}
+	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
+		return nil, nil, err
+	}
+	from, err := o.sources(o.withBucket(ctx))
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(from) != 1 || from[0].Kind != cli.KindServer {
+		return nil, nil, config.Usagef("%s needs a running server: give --from once, with its client URL", o.cmd.Name())
+	}
+	r, err := o.openSources(ctx, from, true)
+	if err != nil {
+		return nil, nil, err
+	}
+	return r, r.session, nil
 }
 
 // AddSinceFlag adds --since to a command that would otherwise fetch a whole continuous backup.

@@ -10,6 +10,9 @@
 // Numbers are varints, and texts follow their length. Revisions, times, sizes, intents and the numbers of
 // a value are differences from the previous entry. Each part is sealed by package segment, so it
 // can be read and verified alone, and a query decompresses only the values that it returns.
+//
+// The size of a run is the number of versions that are known to have its intent. Earlier releases extend
+// a run without comparing intents, but leave its size alone.
 package pack
 
 import (
@@ -26,10 +29,13 @@ const format = 1
 // ThinnedValue takes the place of the values that a full history has given up.
 const ThinnedValue = "keelson: this version was thinned out of the full history; a backup may have it"
 
+// PurgedValue takes the place of purged values.
+const PurgedValue = "keelson: this version was purged"
+
 // Flags describe a version.
 type Flags uint8
 
-// The flags. Package kubemeta explains the last three.
+// The flags. Package kubemeta explains Status, Deleting and Turnover.
 const (
 	Deleted Flags = 1 << iota
 	Created
@@ -37,6 +43,7 @@ const (
 	Status
 	Deleting
 	Turnover
+	Purged // of a run; earlier releases take it for thinned
 )
 
 // Version is what an index says about a version of a key, or about a run of thinned versions.
@@ -51,7 +58,7 @@ type Version struct {
 	Size     int32  // of the value
 	Thinned  int32  // the number of versions in a run; otherwise 0
 	delta    int32  // the size of its delta
-	Intent   uint32 // see kubemeta.Meta; 0 if unknown
+	Intent   uint32 // see kubemeta.Meta; 0 if unknown, or if the versions of a run differ
 	Flags    Flags
 }
 

@@ -18,6 +18,9 @@ type File struct {
 	Damaged func(cause error) error // returns the error to report
 	Decoder *segment.Decoder        // may be shared by the packs of one goroutine
 	Until   int64                   // versions of later revisions are ignored
+
+	// Purged selects the versions to read as purged, whether or not the pack has their values. It may be nil.
+	Purged func(key []byte, revision int64) bool
 }
 
 // Pack is an opened pack, for one goroutine.
@@ -164,6 +167,8 @@ func (r *Values) Read(v *Version) (eventlog.Record, error) {
 	switch {
 	case v.Is(Deleted):
 		record.Kind = eventlog.KindDelete
+	case v.Is(Purged):
+		record.Value = []byte(PurgedValue)
 	case v.Thinned > 0:
 		record.Value = []byte(ThinnedValue)
 	case r.decode(i) != nil || len(r.value) != int(v.Size):

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -38,7 +39,8 @@ func Union(ranges []Range) (all Ranges) {
 
 // Has reports whether a range has the key.
 func (all Ranges) Has(key string) bool {
-	return slices.ContainsFunc(all, func(r Range) bool { return r.From <= key && (r.End == "" || key < r.End) })
+	i := sort.Search(len(all), func(i int) bool { return all[i].End == "" || key < all[i].End })
+	return i < len(all) && all[i].From <= key
 }
 
 // Keys yields keys in order, each with its versions in order. A slice is valid until the next one.
@@ -123,12 +125,27 @@ func (c *cursor) appendVersions(versions []Version) ([]Version, error) {
 		}
 		if v.Revision <= c.pack.file.Until {
 			versions = append(versions, v)
+			c.interpret(&versions[len(versions)-1])
 		}
 	}
 	if in.err != nil {
 		return nil, c.pack.file.Damaged(in.err)
 	}
 	return versions, nil
+}
+
+// interpret turns the stored form of a version into the one that readers see.
+func (c *cursor) interpret(v *Version) {
+	if v.Thinned > 0 {
+		if v.Size != v.Thinned {
+			v.Intent = 0
+		}
+		v.Size = 0
+	}
+	if purged := c.pack.file.Purged; purged != nil && !v.Is(Deleted) && purged(c.key, v.Last) {
+		v.Flags |= Purged
+		v.Thinned, v.Size, v.Intent, v.Writer = max(v.Thinned, 1), 0, 0, ""
+	}
 }
 
 // scanner merges cursors.
@@ -223,12 +240,20 @@ func normalize(versions []Version) []Version {
 	return versions[:n]
 }
 
-// absorb extends v by next if both are runs.
+// absorb extends v by next if both are runs, of the same kind unless they overlap.
 func (v *Version) absorb(next *Version) bool {
 	if v.Thinned == 0 || next.Thinned == 0 {
 		return false
 	}
-	v.Thinned = int32(min(int64(v.Thinned)+int64(next.Thinned), math.MaxInt32))
+	if v.Is(Purged) != next.Is(Purged) && next.Revision > v.Last {
+		return false
+	}
+	if v.Intent != next.Intent {
+		v.Intent = 0
+	}
+	if next.Last > v.Last { // otherwise it was saved twice
+		v.Thinned = int32(min(int64(v.Thinned)+int64(next.Thinned), math.MaxInt32))
+	}
 	v.Last = max(v.Last, next.Last)
 	return true
 }

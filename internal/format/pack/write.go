@@ -131,6 +131,9 @@ func (b *builder) endKey() {
 			b.numbers[v.Writer] = int64(len(b.writers))
 			b.writers = append(b.writers, v.Writer)
 		}
+		if v.Thinned > 0 && v.Intent != 0 {
+			v.Size = v.Thinned
+		}
 		table = appendNumbers(table, v.Revision-before.Revision, v.Time-before.Time, int64(v.Flags|thinned.If(v.Thinned > 0)),
 			b.numbers[v.Writer], int64(v.Size-before.Size), int64(v.delta), int64(v.Intent-before.Intent))
 		if v.Thinned > 0 {
@@ -211,7 +214,7 @@ func Merge(ctx context.Context, values io.Writer, earlier, packs []*Pack, thin f
 			}
 			if v.Thinned == 0 && thin(&v) {
 				b.tallies.Count(key, &v)
-				v.Thinned, v.Size, v.Intent, v.Writer = 1, 0, 0, ""
+				v.Thinned, v.Size, v.Writer = 1, 0, ""
 			}
 			r, err := readers[v.Pack].Read(&v)
 			if err != nil {

@@ -62,7 +62,7 @@ func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, er
 	}
 	// A key that one side hides from the user was neither created nor deleted.
 	maps.DeleteFunc(differing, func(key string, _ bool) bool {
-		return !m.First.MayRead(key) || !m.Second.MayRead(key) || m.Thinned[key] != ""
+		return !m.First.MayRead(key) || !m.Second.MayRead(key) || m.Thinned[key] != nil
 	})
 	if err == nil && len(missing) > 0 {
 		err = ErrNotStored.Errorf("not found on either side: %s, at revisions %d and %d; keelson log shows whether it was deleted",

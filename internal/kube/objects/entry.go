@@ -86,6 +86,9 @@ func (o *Store) DecodeUnmasked(key string, value []byte, revision int64) (object
 	if err != nil && string(value) == archive.ThinnedValue {
 		return decoded, past.ErrThinned
 	}
+	if err != nil && string(value) == archive.PurgedValue {
+		return decoded, past.ErrPurged
+	}
 	if err != nil && string(value) == archive.LostValue {
 		return decoded, fmt.Errorf("%w: its value was damaged and is lost; a backup may have it", err)
 	}

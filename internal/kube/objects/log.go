@@ -130,7 +130,7 @@ type LogLine struct {
 	Fields    []logField `json:"fields,omitempty"`
 	Problem   string     `json:"problem,omitempty"` // why nothing more is known
 
-	// The line stands for this many versions up to ThinnedUntil, which a full history has given up.
+	// The line stands for this many versions up to ThinnedUntil, which were thinned out or purged.
 	Thinned      int64 `json:"thinned,omitempty"`
 	ThinnedUntil int64 `json:"thinnedUntil,omitempty"`
 
@@ -152,6 +152,7 @@ const (
 	logDeleting = "deletion began"
 	logDeleted  = "deleted"
 	logThinned  = "thinned out"
+	logPurged   = "purged"
 	logOldest   = "oldest stored version"
 )
 
@@ -163,11 +164,16 @@ func (o *Store) LineOf(e *Entry) *LogLine {
 	switch {
 	case e.Thinned > 0:
 		line.Change, line.Thinned, line.ThinnedUntil = logThinned, e.Thinned, e.ThinnedUntil
+		if e.Purged {
+			line.Change = logPurged
+		}
 		return line
 	case e.Deleted:
 		line.Change = logDeleted
 	case string(e.Before) == archive.ThinnedValue:
 		line.Problem = "the version before it was thinned out"
+	case string(e.Before) == archive.PurgedValue:
+		line.Problem = "the version before it was purged"
 	case e.Created == e.Revision:
 		line.Change = logCreated
 	case e.Before == nil:
@@ -268,6 +274,9 @@ func (l *LogLine) when() string {
 
 // Describe returns what was changed, with at most this many fields; 0 means all.
 func (l *LogLine) Describe(most int) string {
+	if l.Thinned > 0 && l.Change == logPurged {
+		return Count(int(l.Thinned), "version", "versions") + " " + logPurged
+	}
 	if l.Thinned > 0 {
 		return Count(int(l.Thinned), "version", "versions") + " " + logThinned + ", because the history was full"
 	}

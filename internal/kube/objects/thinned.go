@@ -9,13 +9,13 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// Thinned has the titles of the objects whose state at a revision is unknown, by key.
-type Thinned map[string]string
+// Thinned says why the state of objects at a revision is unknown, by key.
+type Thinned map[string]error
 
-// Add adds a version if it was thinned out, and reports whether it was.
+// Add adds a version if it was thinned out or purged, and reports whether it was.
 func (t Thinned) Add(o *Store, v *past.Version) bool {
 	if v.Thinned > 0 {
-		t[string(v.Key)] = o.ParseKey(v).FullTitle()
+		t[string(v.Key)] = fmt.Errorf("%s is left out: %w", o.ParseKey(v).FullTitle(), v.Missing())
 	}
 	return v.Thinned > 0
 }
@@ -24,14 +24,15 @@ func (t Thinned) Add(o *Store, v *past.Version) bool {
 func (t Thinned) Err() error {
 	const most = 10
 	var errs []error
-	for _, title := range slices.Sorted(maps.Values(t))[:min(len(t), most)] {
-		errs = append(errs, fmt.Errorf("%s is left out: %w", title, past.ErrThinned))
+	for _, key := range slices.Sorted(maps.Keys(t))[:min(len(t), most)] {
+		errs = append(errs, t[key])
 	}
 	if len(t) > most {
 		errs = append(errs, fmt.Errorf("so are %d more", len(t)-most))
 	}
-	if errs == nil {
-		return nil
+	err := errors.Join(errs...)
+	if !errors.Is(err, past.ErrThinned) {
+		return err
 	}
-	return fmt.Errorf("%w; keelson log lists the remaining versions, and a continuous backup has all (--from)", errors.Join(errs...))
+	return fmt.Errorf("%w; keelson log lists the remaining versions, and a continuous backup has all (--from)", err)
 }

@@ -185,7 +185,7 @@ func (p *planner) load(ctx context.Context, pick past.Pick, ranges []past.Range,
 	found := make(map[string]history)
 	missing := func(key []byte) bool { return p.index[string(key)] == nil && match(key) }
 	err := p.Versions(ctx, past.Selection{Ranges: ranges, Match: missing, Pick: pick}, func(v *past.Version) error {
-		if v.Thinned == 0 {
+		if v.Thinned == 0 || v.Purged { // a purged object counts as unreadable
 			found[string(v.Key)] = found[string(v.Key)].add(p.versionOf(v))
 		}
 		return nil

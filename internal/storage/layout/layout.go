@@ -36,6 +36,7 @@ const (
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
+	Purged         = "purged"                 // the last purge whose values were erased from the database and the Raft log
 	Certificates   = "fixtures"               // self-signed certificates, where etcd keeps them
 	Snapshots      = "snapshots"              // the default location of scheduled backups
 )
@@ -80,7 +81,7 @@ var Restored = []string{Rehearsal, Database, Lock, BackupID, Lineage, RestoredFr
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
-	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, PeerProtection, EtcdImport}, Restored...)
+	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, PeerProtection, EtcdImport, Purged}, Restored...)
 	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 

@@ -1,0 +1,150 @@
+// Package copies removes purged values from the copies of the data that restores have set aside.
+//
+// A copy's revisions may be those of a discarded timeline, so they decide nothing. A purge applies to the
+// copies that are older than it, and removes each value of its keys that differs from the current one.
+// Newer copies stay as they are: the purge may have arrived with another store's backup.
+package copies
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/backup/savefile"
+	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/datadir"
+	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+)
+
+// IsCurrent reports whether the served data has this value now.
+type IsCurrent func(ctx context.Context, key, value []byte) (bool, error)
+
+// Purge rewrites the copies in dir. It returns those that may still have purged values, with the reason.
+func Purge(ctx context.Context, dir string, purges purge.List, isCurrent IsCurrent) (left map[string]string) {
+	if dir == "" {
+		return nil
+	}
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	left = make(map[string]string)
+	restore.RemoveUnfinished(dir)
+	kept, _ := restore.Kept(dir)
+	for _, path := range kept {
+		if err := purgeCopy(ctx, path, purges, isCurrent); err != nil {
+			left[path] = err.Error()
+		}
+	}
+	repairs, _ := durable.Match(dir, layout.BeforeRepair+"*") // the server runs in dir
+	for _, path := range repairs {
+		if info, err := os.Stat(path); err != nil || info.ModTime().Before(purges.Newest().Time) {
+			left[path] = "it has the damaged files from before a repair"
+		}
+	}
+	return left
+}
+
+var errNewer = errors.New("it was set aside after the purge, but its data is older")
+
+// pending returns the purges to apply to a copy with this date and revision.
+func pending(purges purge.List, date time.Time, revision int64) (purge.List, error) {
+	if newest := purges.Newest(); date.After(newest.Time) && revision < newest.Recorded {
+		return nil, errNewer
+	}
+	return slices.DeleteFunc(slices.Clone(purges), func(p purge.Purge) bool { return !p.Time.After(date) }), nil
+}
+
+// purgeCopy dates the copy like the newest purge when it is done.
+func purgeCopy(ctx context.Context, path string, all purge.List, isCurrent IsCurrent) error {
+	stamp, date, err := dateOf(path)
+	if err != nil {
+		return err
+	}
+	purges, err := pending(all, date, restore.KeptRevision(path))
+	if len(purges) == 0 {
+		return err
+	}
+	rewrite := rewriteDirectory
+	if stamp == path {
+		rewrite = rewriteSnapshot
+	}
+	if err := rewrite(ctx, path, &filter{keys: purges.Ranges(), isCurrent: isCurrent}); err != nil {
+		return err
+	}
+	return os.Chtimes(stamp, time.Time{}, all.Newest().Time)
+}
+
+// dateOf returns the file whose modification time dates a copy, and that time. Opening a directory changes
+// its time, so it gets a file for this.
+func dateOf(path string) (stamp string, date time.Time, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", date, err
+	}
+	if !info.IsDir() {
+		return path, info.ModTime(), nil
+	}
+	stamp = filepath.Join(path, layout.Purged)
+	if stamped, err := os.Stat(stamp); err == nil {
+		return stamp, stamped.ModTime(), nil
+	}
+	if err := durable.Write(stamp, nil); err != nil {
+		return "", date, err
+	}
+	return stamp, info.ModTime(), os.Chtimes(stamp, time.Time{}, info.ModTime())
+}
+
+func rewriteSnapshot(ctx context.Context, path string, f *filter) error {
+	_, err := savefile.Write(path, true, func(part *os.File) error {
+		src, err := etcdfile.Open(ctx, path, etcdfile.OpenOptions{})
+		if err != nil {
+			return err
+		}
+		return f.copy(ctx, etcdfile.NewWriter(part, etcdfile.Options{Version: etcdfile.DefaultVersion}), src, filepath.Dir(path))
+	})
+	return err
+}
+
+// rewriteDirectory leaves a single server's data, which keelson restore accepts for a node too.
+func rewriteDirectory(ctx context.Context, path string, f *filter) error {
+	quiet := logrus.NewEntry(&logrus.Logger{Out: io.Discard}) // its warnings would seem to be about the served data
+	part := path + ".part-0"
+	defer func() { _ = os.RemoveAll(part) }() // otherwise the next purge or restore does
+	target, err := datadir.Place(part).Target(&driver.Config{ImportName: lineage.Load(path).Data}, false)
+	if err != nil {
+		return err
+	}
+	src, err := datadir.Place(path).Source(ctx, snapshot.Aside{Beside: path}, quiet)
+	if err != nil {
+		return err
+	}
+	if err := f.copy(ctx, datalog.NewSink(target, datalog.Options{}), src, path); err != nil {
+		return err
+	}
+	// Closing the source has left all its data in the database.
+	for _, name := range []string{layout.NodeMarker, layout.Raft, layout.Journal, layout.Database + "-wal", layout.Database + "-shm"} {
+		if err := errors.Join(os.RemoveAll(filepath.Join(path, name)), durable.Sync(path)); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(os.Rename(filepath.Join(part, layout.Database), filepath.Join(path, layout.Database)), durable.Sync(path)); err != nil {
+		return err
+	}
+	history := archive.New(archive.InDirectory(path), archive.Options{Logger: quiet})
+	return history.Purge(ctx, purge.List{{Ranges: f.keys, Revision: math.MaxInt64}})
+}

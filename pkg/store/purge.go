@@ -1,0 +1,24 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/pkg/auth"
+)
+
+// Purges returns the purges that the data records, for keelson's own use. There is no fence.
+func (s *Store) Purges(ctx context.Context) (all purge.List, err error) {
+	resp, err := s.Range(auth.Internal(ctx), &pb.RangeRequest{Key: []byte(purge.Prefix), RangeEnd: []byte(purge.PrefixEnd), Serializable: true})
+	for _, kv := range resp.GetKvs() {
+		if p, ok := purge.Decode(kv.Key, kv.Value, kv.ModRevision); ok {
+			all = append(all, p)
+		}
+	}
+	slices.SortFunc(all, func(a, b purge.Purge) int { return cmp.Compare(a.Recorded, b.Recorded) })
+	return all, err
+}

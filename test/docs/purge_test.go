@@ -1,0 +1,27 @@
+package docs
+
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+// TestPurgePage runs the commands of docs/purge.md.
+func TestPurgePage(t *testing.T) {
+	t.Parallel()
+	page := docspage.Open(t, "docs/purge.md")
+	m := docspage.NewMachine(t, []string{"etcdctl"})
+	m.Mkdir("/var/lib", "/run")
+	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
+	m.Setenv("PREFIX", "/registry/")
+	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock --history-retention=1h")
+	m.Run(`for value in leaked rotated; do etcdctl put "$PREFIX"secrets/shop/db $value; done`)
+	out := m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop --dry-run"))
+	out += m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop") + " --yes")
+	out += m.Run("keelson log secret/db -n shop")
+	if !testaid.Shows(t, out, "Dry run", "Purged.", "1 version purged") {
+		t.Error(out)
+	}
+	testaid.Must(t, server.Stop())
+}
