@@ -100,7 +100,10 @@ func Open(o Options) (*Client, error) {
 		return nil, fmt.Errorf("%s: the server of cluster %q must be a URL such as https://host:6443", server.file, server.Name)
 	}
 	if u.Scheme == "http" { // like kubectl, send no credentials in plain text
-		c.login = entry{}
+		c.login.User = user{As: login.User.As, AsUID: login.User.AsUID, AsGroups: login.User.AsGroups, AsExtra: login.User.AsExtra}
+	}
+	if _, valid := c.cluster.proxy(); !valid {
+		return nil, fmt.Errorf("%s: the proxy-url of cluster %q must begin with http://, https:// or socks5://", server.file, server.Name)
 	}
 	c.ca, err = server.read("certificate-authority", c.cluster.CAData, c.cluster.CA)
 	return c, err
@@ -136,7 +139,7 @@ func (c *Client) authenticate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config := &tls.Config{ServerName: c.cluster.ServerName, MinVersion: tls.VersionTLS12}
+	config := &tls.Config{ServerName: c.cluster.ServerName, InsecureSkipVerify: c.cluster.Insecure, MinVersion: tls.VersionTLS12}
 	if c.ca != nil {
 		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(c.ca) {
 			return fmt.Errorf("the certificate authority of context %q contains no PEM certificate", c.Context)
@@ -150,8 +153,9 @@ func (c *Client) authenticate(ctx context.Context) error {
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	c.Close()
+	proxy, _ := c.cluster.proxy() // Open has checked it
 	c.token, c.http = login.Token, &http.Client{
-		Transport: &http.Transport{TLSClientConfig: config, Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: 30 * time.Second},
+		Transport: &http.Transport{TLSClientConfig: config, Proxy: proxy, TLSHandshakeTimeout: 30 * time.Second},
 		Timeout:   requestTimeout,
 		// Secrets go only to the server that the user was told about.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -202,6 +206,7 @@ func (c *Client) send(ctx context.Context, method, path string, body any) (answe
 		media = "application/merge-patch+json"
 	}
 	req.Header = http.Header{"Content-Type": {media}, "Accept": {"application/json"}, "User-Agent": {"keelson"}}
+	c.login.User.identify(req)
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}

@@ -37,6 +37,11 @@ func serve(t *testing.T, dir string) (url, cert, key string) {
 		if who == "expired" {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
+		for _, name := range []string{"User", "Uid", "Group", "Extra-x%2Fy"} {
+			for _, value := range r.Header.Values("Impersonate-" + name) {
+				who += " " + value
+			}
+		}
 		fmt.Fprintf(w, `{"who":"user:%s"}`, who)
 	}))
 	s.TLS = &tls.Config{ClientAuth: tls.RequestClientCert}
@@ -82,6 +87,10 @@ func TestCredentials(t *testing.T) {
 	write(t, dir+"/token", "from-file\n")
 	write(t, dir+"/plugin", `#!/bin/sh
 case "$KUBERNETES_EXEC_INFO" in *'"server":"https'*) echo '{"status":{"token":"'$1-$WORD'"}}';; esac`)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"who":"proxied to %s as %s with %s"}`, r.Host, r.Header.Get("Impersonate-User"), r.Header.Values("Authorization"))
+	}))
+	defer proxy.Close()
 	server := "server: '" + url + "', "
 	trusted, exec := server+"certificate-authority: cert", "exec: {apiVersion: client.authentication.k8s.io/v1, "
 	for _, tt := range []struct{ cluster, user, want string }{
@@ -96,8 +105,11 @@ case "$KUBERNETES_EXEC_INFO" in *'"server":"https'*) echo '{"status":{"token":"'
 		{trusted, exec + "command: no-such-plugin, installHint: install it}", "install it"},
 		{trusted, "client-certificate: cert", "the client certificate of user"},
 		{trusted, "auth-provider: {name: oidc}", "sets auth-provider, which keelson does not support"},
-		{trusted, "token: a, as: somebody", "sets as,"},
-		{trusted + ", insecure-skip-tls-verify: true", "token: a", "sets insecure-skip-tls-verify"},
+		{trusted, "token: a, as: b, as-uid: c, as-groups: [d, e], as-user-extra: {x/y: [f]}", "user:a b c d e f"},
+		{trusted, "username: a, password: b", "user:Basic YTpi"},
+		{server + "insecure-skip-tls-verify: true", "token: a", "user:a"},
+		{"server: 'http://127.0.0.1:1', proxy-url: '" + proxy.URL + "'", "token: a, as: b", "proxied to 127.0.0.1:1 as b with []"},
+		{trusted + ", proxy-url: 'localhost:3128'", "token: a", "must begin with http://"},
 		{trusted + ", insecure-skip-tls-verify: false, extensions: [{name: a}]", "token: a", "user:a"},
 		{server, "token: a", "x509"},
 		{"", "token: a", "must be a URL"},
@@ -146,6 +158,22 @@ func TestRejectedTokenIsReloaded(t *testing.T) {
 		write(t, dir+"/token", []string{"expired", "fresh"}[i])
 		if _, err := c.Do(t.Context(), http.MethodGet, "/", nil); Code(err) != want || want == 0 && err != nil {
 			t.Errorf("request %d: %v", i, err)
+		}
+	}
+}
+
+func TestServiceAccount(t *testing.T) {
+	dir, original := t.TempDir(), serviceAccountDir
+	serviceAccountDir = dir
+	t.Cleanup(func() { serviceAccountDir = original })
+	url, cert, _ := serve(t, dir)
+	write(t, dir+"/ca.crt", cert)
+	write(t, dir+"/token", "pod")
+	write(t, dir+"/.kube/config", config("server: '"+url+"', certificate-authority: ../cert", "token: file"))
+	for variable, want := range map[string]string{"HOME=" + dir + "/none": "user:pod", "HOME=" + dir: "user:file", "KUBECONFIG=" + dir + "/typo": "no kubeconfig at"} {
+		environ := []string{variable, "KUBERNETES_SERVICE_HOST=127.0.0.1", "KUBERNETES_SERVICE_PORT=" + url[strings.LastIndex(url, ":")+1:]}
+		if got := who(t, Options{Environ: environ}); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", variable, got, want)
 		}
 	}
 }

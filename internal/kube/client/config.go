@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -34,6 +37,8 @@ type entry struct {
 type cluster struct {
 	Server     string
 	ServerName string         `yaml:"tls-server-name"`
+	Insecure   bool           `yaml:"insecure-skip-tls-verify"`
+	Proxy      string         `yaml:"proxy-url"`
 	CA         string         `yaml:"certificate-authority"`
 	CAData     string         `yaml:"certificate-authority-data"`
 	Other      map[string]any `yaml:",inline"`
@@ -47,7 +52,42 @@ type user struct {
 	Token     string
 	TokenFile string `yaml:"tokenFile"`
 	Exec      *plugin
-	Other     map[string]any `yaml:",inline"`
+	Username  string
+	Password  string
+	As        string
+	AsUID     string              `yaml:"as-uid"`
+	AsGroups  []string            `yaml:"as-groups"`
+	AsExtra   map[string][]string `yaml:"as-user-extra"`
+	Other     map[string]any      `yaml:",inline"`
+}
+
+// identify adds the user's password, and the identity that the user impersonates.
+func (u user) identify(req *http.Request) {
+	if u.Username != "" {
+		req.SetBasicAuth(u.Username, u.Password)
+	}
+	add := func(name string, values ...string) {
+		for _, value := range values {
+			if value != "" {
+				req.Header.Add("Impersonate-"+name, value)
+			}
+		}
+	}
+	add("User", u.As)
+	add("Uid", u.AsUID)
+	add("Group", u.AsGroups...)
+	for name, values := range u.AsExtra {
+		add("Extra-"+url.QueryEscape(name), values...)
+	}
+}
+
+// proxy returns the function that selects the proxy of a request.
+func (c cluster) proxy() (func(*http.Request) (*url.URL, error), bool) {
+	if c.Proxy == "" {
+		return http.ProxyFromEnvironment, true
+	}
+	u, err := url.Parse(c.Proxy)
+	return http.ProxyURL(u), err == nil && slices.Contains([]string{"http", "https", "socks5"}, u.Scheme)
 }
 
 // getenv returns the last value of a variable.
@@ -99,10 +139,31 @@ func load(o Options) (*kubeconfig, error) {
 		add(&merged.Contexts, one.Contexts)
 		merged.Current, found = cmp.Or(merged.Current, one.Current), true
 	}
+	// A mistyped file name must not select the pod's own cluster.
+	if !found && o.Kubeconfig+getenv(o.Environ, "KUBECONFIG") == "" && getenv(o.Environ, "KUBERNETES_SERVICE_HOST") != "" {
+		return inCluster(o.Environ), nil
+	}
 	if !found {
 		return nil, fmt.Errorf("no kubeconfig at %s; use --kubeconfig or KUBECONFIG", cmp.Or(strings.Join(files, ", "), "~/.kube/config"))
 	}
 	return &merged, nil
+}
+
+// serviceAccountDir has the credentials of a pod. Tests change it.
+var serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+// inCluster returns a kubeconfig for the service account of a pod.
+func inCluster(environ []string) *kubeconfig {
+	const name = "in-cluster"
+	address := net.JoinHostPort(getenv(environ, "KUBERNETES_SERVICE_HOST"), cmp.Or(getenv(environ, "KUBERNETES_SERVICE_PORT"), "443"))
+	e := entry{
+		Name: name, file: "the pod's service account",
+		Cluster: cluster{Server: "https://" + address, CA: filepath.Join(serviceAccountDir, "ca.crt")},
+		User:    user{TokenFile: filepath.Join(serviceAccountDir, "token")},
+	}
+	namespace, _ := os.ReadFile(filepath.Join(serviceAccountDir, "namespace")) // without it, the namespace is default
+	e.Context.Cluster, e.Context.User, e.Context.Namespace = name, name, strings.TrimSpace(string(namespace))
+	return &kubeconfig{name, []entry{e}, []entry{e}, []entry{e}}
 }
 
 // resolve returns a context, its cluster and its user.
@@ -139,7 +200,7 @@ func (e entry) refuse(what string, settings map[string]any) error {
 			continue
 		}
 		return fmt.Errorf("%s: %s %q sets %s, which keelson does not support; "+
-			"it supports certificate authorities, client certificates, tokens and exec plugins. Otherwise, pipe the manifests to kubectl create", e.file, what, e.Name, name)
+			"use a context with a client certificate, a token or an exec plugin", e.file, what, e.Name, name)
 	}
 	return nil
 }

@@ -75,7 +75,10 @@ func (c *Client) runPlugin(ctx context.Context) (credentials, error) {
 
 // clusterInfo describes the cluster to a plugin that asks for it.
 func (c *Client) clusterInfo() map[string]any {
-	info := map[string]any{"server": c.Server, "tls-server-name": c.cluster.ServerName, "certificate-authority-data": c.ca}
+	info := map[string]any{
+		"server": c.Server, "tls-server-name": c.cluster.ServerName, "certificate-authority-data": c.ca,
+		"insecure-skip-tls-verify": c.cluster.Insecure, "proxy-url": c.cluster.Proxy,
+	}
 	extensions, _ := c.cluster.Other["extensions"].([]any)
 	for _, item := range extensions {
 		if e, _ := item.(map[string]any); e["name"] == "client.authentication.k8s.io/exec" {
