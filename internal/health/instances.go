@@ -10,6 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
@@ -213,7 +214,7 @@ func instanceNode(in driver.Instance, self *Node) Node {
 	}
 	n.ID, n.Role = in.ID, Instance
 	if in.Silent.Abs() > silenceLimit { // a time in the future is from before a failover
-		return n.absent(Down, "its last report to the database was "+span(in.Silent.Abs())+" ago")
+		return n.absent(Down, "its last report to the database was "+units.Span(in.Silent.Abs())+" ago")
 	}
 	if in.Lessor {
 		n.Role = Lessor

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -318,7 +319,7 @@ func (r *Report) judgeResources(n *Node) {
 	}
 	if at := n.LostWrites; at != nil && r.Time.Sub(*at) < day { // not a problem: no action would clear it
 		r.warn("lost-writes", n, "the database lost acknowledged writes in a failover or restore, found "+
-			span(r.Time.Sub(*at).Abs())+" ago.", `Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
+			units.Span(r.Time.Sub(*at).Abs())+" ago.", `Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
 	}
 	covered := !n.Serving || slices.Contains(n.FailingJobs, "write") || slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Code == "database-setting" })
 	if n.WriteError != "" && !covered {
@@ -375,7 +376,7 @@ func (r *Report) judgeBackups() {
 	case b.Last.IsZero():
 		r.add("backup", nil, "Backups are scheduled, but the current data has none yet.", next)
 	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:
-		r.add("backup", nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", span(r.Time.Sub(b.Due))), next)
+		r.add("backup", nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", units.Span(r.Time.Sub(b.Due))), next)
 	}
 }
 
@@ -421,9 +422,9 @@ func (r *Report) judgeContinuous() {
 	case !c.Restorable:
 		r.add(code, n, "The continuous backup has no full copy, so it cannot be restored yet.", next)
 	case c.LagSeconds > shippingLag.Seconds()+c.IntervalSeconds:
-		r.add(code, n, fmt.Sprintf("The continuous backup lacks the changes of the last %s.", span(seconds(c.LagSeconds))), next)
+		r.add(code, n, fmt.Sprintf("The continuous backup lacks the changes of the last %s.", units.Span(seconds(c.LagSeconds))), next)
 	case !c.Checked.IsZero() && r.Time.Sub(c.Checked) > restoreCheckAge:
-		r.add(code, n, fmt.Sprintf("No test restore of the continuous backup has passed for %s.", span(r.Time.Sub(c.Checked))),
+		r.add(code, n, fmt.Sprintf("No test restore of the continuous backup has passed for %s.", units.Span(r.Time.Sub(c.Checked))),
 			`Fix the cause that "maintenance of the continuous backup failed" names in the log.`)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
@@ -86,7 +87,7 @@ func (r *Report) judgeOrigin() {
 }
 
 func (r *Report) explain(n notice.Notice) (text, next string) {
-	ago, state := span(r.Time.Sub(n.Time)), n.State.Local().Format(time.RFC3339)
+	ago, state := units.Span(r.Time.Sub(n.Time)), n.State.Local().Format(time.RFC3339)
 	switch n.Kind {
 	case notice.Interim:
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),

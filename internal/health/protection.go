@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/base/units"
 )
 
 // Protection lists a server's backup, encryption and history settings.
@@ -141,13 +142,13 @@ func (r *Report) undeleteReach(a *Archive) string {
 	}
 	text := "back to the start of the history"
 	if !a.Oldest.IsZero() {
-		text = "back at least " + span(r.Time.Sub(a.Oldest))
+		text = "back at least " + units.Span(r.Time.Sub(a.Oldest))
 	}
 	if a.Full || a.DiskLow {
 		return text + "; the history is short of space"
 	}
 	if a.RetentionSeconds > 0 {
-		text += "; deleted objects are kept for " + span(seconds(a.RetentionSeconds))
+		text += "; deleted objects are kept for " + units.Span(seconds(a.RetentionSeconds))
 	}
 	return text
 }
@@ -164,15 +165,15 @@ func (r *Report) restorable() (all []restorable) {
 	if n := r.shipper(); n != nil && n.Continuous.Active && n.Continuous.Restorable && !n.Continuous.Conflict {
 		c, reach := n.Continuous, "to any moment since the first full copy"
 		if !c.Oldest.IsZero() {
-			reach = "to any moment of the last " + span(r.Time.Sub(c.Oldest))
+			reach = "to any moment of the last " + units.Span(r.Time.Sub(c.Oldest))
 		}
 		if seconds(c.LagSeconds) > shippingLag {
-			reach += " except the last " + span(seconds(c.LagSeconds))
+			reach += " except the last " + units.Span(seconds(c.LagSeconds))
 		}
 		all = append(all, restorable{c.Storage, reach, max(time.Second, seconds(c.LagSeconds))})
 	}
 	if b := r.lastBackup(); b != nil && !b.Last.IsZero() {
-		reach := "to a snapshot up to " + span(r.Time.Sub(cmp.Or(b.Oldest, b.Last))) + " old"
+		reach := "to a snapshot up to " + units.Span(r.Time.Sub(cmp.Or(b.Oldest, b.Last))) + " old"
 		all = append(all, restorable{b.Storage, reach, r.Time.Sub(b.Last)})
 	} else if via := r.Node(r.Via); b != nil && via != nil && via.Origin != nil && !via.Origin.Inherited.IsZero() {
 		all = append(all, restorable{b.Storage, "to a snapshot from before the last restore or move", r.Time.Sub(via.Origin.Inherited)})
@@ -201,7 +202,7 @@ func (r *Report) diskLoss(backups []restorable) string {
 	}
 	loss := "everything"
 	if i := slices.IndexFunc(backups, func(b restorable) bool { return !b.BesideData }); i >= 0 {
-		if loss = "the last " + span(backups[i].lag); strings.HasPrefix(backups[i].Location, "/") {
+		if loss = "the last " + units.Span(backups[i].lag); strings.HasPrefix(backups[i].Location, "/") {
 			loss += ", if " + backups[i].Location + " is on another disk"
 		}
 	} else if len(backups) > 0 {

@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -27,7 +28,7 @@ func (r *Report) Summary() []Line {
 	if n := r.shipper(); n != nil {
 		text := "not being shipped"
 		if c := n.Continuous; c.Active && !c.Conflict {
-			text = span(seconds(c.LagSeconds)) + " behind"
+			text = units.Span(seconds(c.LagSeconds)) + " behind"
 		}
 		lines = append(lines, Line{"Continuous backup", text})
 	}
@@ -105,7 +106,7 @@ func (r *Report) backupAge() string {
 	case b.Last.IsZero():
 		return "none yet"
 	default:
-		return span(r.Time.Sub(b.Last)) + " ago"
+		return units.Span(r.Time.Sub(b.Last)) + " ago"
 	}
 }
 
@@ -188,24 +189,12 @@ func Table(rows [][]string) string {
 
 func expiry(left time.Duration) string {
 	if left < 0 {
-		return "expired " + span(-left) + " ago"
+		return "expired " + units.Span(-left) + " ago"
 	}
-	return "expires in " + span(left)
+	return "expires in " + units.Span(left)
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
-
-func span(d time.Duration) string {
-	switch {
-	case d >= 2*day:
-		return fmt.Sprintf("%d days", d/day)
-	case d >= 2*time.Hour:
-		return fmt.Sprintf("%d h", d/time.Hour)
-	case d >= 2*time.Minute:
-		return fmt.Sprintf("%d min", d/time.Minute)
-	}
-	return fmt.Sprintf("%d s", max(0, d/time.Second))
-}
 
 func plural(n int, noun string) string {
 	if n == 1 {
