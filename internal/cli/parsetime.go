@@ -48,6 +48,12 @@ func ParseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return t, nil
 	}
+	for _, clock := range []string{"15:04:05Z07:00", "15:04Z07:00"} { // the end of a time that log prints
+		if t, err := time.Parse(clock, text); err == nil {
+			_, offset := t.Zone()
+			return latest(t, now.In(time.FixedZone("", offset))), nil
+		}
+	}
 	if zone := os.Getenv("TZ"); (posixRule.MatchString(zone) || misspelled(zone)) && now.Location().String() == "UTC" {
 		return time.Time{}, config.Usagef("%s %q: keelson cannot use TZ=%s: write the time with its offset, as in 2026-01-02T10:15:00+01:00", flag, text, zone)
 	}
@@ -55,11 +61,7 @@ func ParseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 	dated := strings.Replace(utcSuffix.ReplaceAllString(text, "Z"), "T", " ", 1)
 	for _, clock := range []string{"15:04:05", "15:04"} {
 		if t, err := time.Parse(clock, text); err == nil {
-			t = time.Date(now.Year(), now.Month(), now.Day(), t.Hour(), t.Minute(), t.Second(), 0, now.Location())
-			if first, _ := occurrences(t); first.After(now) {
-				t = t.AddDate(0, 0, -1)
-			}
-			return unambiguous(flag, text, t, now)
+			return unambiguous(flag, text, latest(t, now), now)
 		}
 		if t, err := time.ParseInLocation(time.DateOnly+" "+clock, dated, now.Location()); err == nil {
 			return unambiguous(flag, text, t, now)
@@ -74,6 +76,15 @@ func ParseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 		return t, nil
 	}
 	return time.Time{}, config.Usagef("%s %q: write a time such as %s", flag, text, TimeFormats)
+}
+
+// latest returns when the clocks of now's zone last showed a time of day.
+func latest(clock, now time.Time) time.Time {
+	t := time.Date(now.Year(), now.Month(), now.Day(), clock.Hour(), clock.Minute(), clock.Second(), 0, now.Location())
+	if first, _ := occurrences(t); first.After(now) {
+		return t.AddDate(0, 0, -1)
+	}
+	return t
 }
 
 // timeOfDay matches a value of --at that has no date.
