@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestUndoGuards tests what undo must leave alone or refuse, and follows its advice.
@@ -45,7 +46,7 @@ func (i incident) keepsData() {
 		echo '{"apiVersion":"v1","kind":"PersistentVolumeClaim","metadata":{"name":"new","ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"owner","uid":"'$uid'"}]},
 		"spec":{"storageClassName":"own","accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}}}}' | k create -f -`)
 	i.await("k get pvc/data-db-1 && k get pvc/new | grep Bound")
-	i.wantState(i.state(), i.run(undo, "Nothing to undo", "keeps spec.replicas", "it owns persistentvolumeclaim/new", "keeps the finalizer a.io/b"))
+	i.wantState(i.state(), i.run(undo, "no steps", "keeps spec.replicas", "it owns persistentvolumeclaim/new", "keeps the finalizer a.io/b"))
 	i.run(undo+" pv/disk", "reverted", "keeps spec.persistentVolumeReclaimPolicy")
 	i.run("k get pv/disk --show-labels", "Retain", "Bound", "data/new", "~bad=")
 	i.run(undo+" --include=data,finalizers", "MAY DESTROY DATA")
@@ -147,4 +148,34 @@ func (i incident) continues() {
 	}
 	i.wantState(before, command)
 	i.run(`sed 's/value: live/value: other/; s/postgres/mysql/' $DATA/shop/app.yaml | k apply --server-side -f -`)
+}
+
+// TestUndoAfterKeyRotation rewrites the Secrets with a new key, and drops the old one. Without any key, keelson sees them as under a KMS.
+func TestUndoAfterKeyRotation(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	config := filepath.Join(t.TempDir(), "keys.yaml")
+	setKeys := func(names ...string) {
+		text := "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n- resources: [secrets]\n  providers:\n  - aescbc:\n      keys:\n"
+		for _, name := range names {
+			text += fmt.Sprintf("      - {name: %s, secret: %s}\n", name, strings.Repeat(name, 32))
+		}
+		testaid.Must(t, os.WriteFile(config, []byte(text), 0o600))
+	}
+	setKeys("a")
+	withKeys := "--encryption-provider-config=" + config
+	i := incident{startCluster(t, harness.Keelson, withKeys), t, "shop"}
+	i.run("k create ns $NS; secret kubectl AAAA; k create cm settings --from-literal=mode=good")
+	undo := i.undo()
+	setKeys("b", "a")
+	i.api.Kill()
+	i.startAPI()
+	i.run("k get secrets -o json | k replace -f -")
+	setKeys("b")
+	for _, flag := range []string{"", withKeys} {
+		i.run(spoil+undo+" "+flag+"\n"+repaired, "login -n shop: it was rewritten")
+	}
+	i.run("secret kubectl BBBB")
+	i.fails(undo, "its exact state is unknown")
+	i.run(undo + " " + withKeys + "; is secret/login data.password AAAA")
 }

@@ -41,11 +41,11 @@ func (c *cluster) newIncident(t *testing.T, namespace, applyFlags string) incide
 	return i
 }
 
-// script prepares a command line in which k is kubectl in the namespace $NS.
+// script prepares a command line for the namespace $NS, with the functions of testdata/undo/functions.sh.
 func (i incident) script(line string) string {
 	data, err := filepath.Abs("testdata/undo")
 	testaid.Must(i.t, err)
-	return fmt.Sprintf(`set -e; NS=%s DATA=%q; k() { kubectl -n $NS "$@"; }; %s`, i.namespace, data, line)
+	return fmt.Sprintf(`set -e; NS=%s DATA=%q; . $DATA/functions.sh; %s`, i.namespace, data, line)
 }
 
 func (i incident) run(line string, says ...string) string {
@@ -143,15 +143,21 @@ func TestUndo(t *testing.T) {
 		before, at := i.state(), time.Now().Truncate(time.Second)
 		harness.Eventually(t, "the next second begins", func() bool { return time.Since(at) > time.Second })
 		take := func(prefix string) string {
-			return strings.ReplaceAll(string(regexp.MustCompile(prefix+".*").Find(page)), "10:14", at.Format(time.RFC3339))
+			return "TZ=Asia/Tokyo " + strings.ReplaceAll(string(regexp.MustCompile(prefix+".*").Find(page)), "10:14", at.Format(time.TimeOnly))
 		}
 		i.run("k set image deploy/web web=web:1.29 --field-manager=ci && k delete cm/settings")
-		i.run(take("keelson log -A"), `image: "web:1.28" → "web:1.29"`, "Controllers")
+		summary := i.run(take("keelson log -A"), `image: "web:1.28" → "web:1.29"`, "Controllers")
+		changed, err := time.Parse(time.TimeOnly, regexp.MustCompile(`T(\S{8})\S+ +ci `).FindStringSubmatch(summary)[1])
+		testaid.Must(t, err)
+		at = changed.Add(-time.Second)
+		i.run(take("keelson undo --exclude")+" --dry-run", at.Format("15:04:05 JST ("), changed.Format("15:04:05\n"), "because of --exclude", "~revert")
 		i.run(take("keelson undo deploy/web"), `image: "web:1.29" → "web:1.28"`, "~settings")
 		undo := take("keelson undo -n shop")
 		i.fails(undo, "recreate  configmap/settings", "add --yes")
 		i.run(take("keelson undo -A")+" --yes", "web -n shop: reverted", "add unknown to --by", "~settings -n shop: created")
 		i.wantState(before, i.run(undo+" --yes --by=ci,unknown"))
+		i.run(take("kubectl annotate")+"; k delete cm/settings; "+undo+" --yes; gone cm/settings", "because of the annotation")
+		i.run("k annotate --overwrite ns/shop keelson.io/protect-from-undo=false; " + undo + " --yes; k get cm/settings")
 	})
 	t.Run("prune", func(t *testing.T) {
 		i := c.newIncident(t, "prune", "")

@@ -1,14 +1,21 @@
 package inspect_test
 
 import (
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/aged"
@@ -67,4 +74,55 @@ func TestSummaryOfUnknownWriters(t *testing.T) {
 	}
 	s.Remove("/registry/minions/one")
 	prints(t, clitest.ExitOK, "log -A --summary --by=unknown --from="+s.Endpoint, `role: "db" → none`, "deleted", "!Controllers")
+}
+
+// TestEvidenceInLongHistory: the summary and undo find the same controllers in the index, although the evidence is in another namespace.
+func TestEvidenceInLongHistory(t *testing.T) {
+	t.Parallel()
+	server := clitest.NewServer(t, "--history-retention=1h")
+	c, now := clitest.Connect(t, server.Endpoint), time.Now().Add(time.Hour).Format(time.RFC3339)
+	secret, iv := make([]byte, 32), make([]byte, 12)
+	block, err := aes.NewCipher(secret)
+	testaid.Must(t, err)
+	gcm, err := cipher.NewGCM(block)
+	testaid.Must(t, err)
+	put := func(key, writer string, n int) (revision int64) {
+		key = "/registry/" + key
+		value := fmt.Sprintf(`{"apiVersion":"v1","kind":"ConfigMap","data":{"n":"%d"},"metadata":{"managedFields":[{"manager":%q,"time":%q,"fieldsV1":{"f:data":{}}}]}}`, n, writer, now)
+		if strings.Contains(key, "/encrypted/") {
+			value = "k8s:enc:aesgcm:v1:a:" + string(iv) + string(gcm.Seal(nil, iv, []byte(value), []byte(key)))
+		}
+		resp, err := c.Put(t.Context(), key, value)
+		testaid.Must(t, err)
+		return resp.Header.Revision
+	}
+	for _, namespace := range []string{"plain", "encrypted"} { // makes each query's history long
+		for n := range 9 {
+			testaid.Must(t, clitest.ErrOf(c.Put(t.Context(), fmt.Sprintf("/registry/configmaps/%s/large-%d", namespace, n), strings.Repeat("x", 1<<20))))
+		}
+	}
+	var moment int64
+	for n := range 10 {
+		put("configmaps/plain/lock", "warden", n)
+		put("configmaps/encrypted/lock", "keeper", n)
+		put("leases/other/lock", "herder", n)
+		moment = put(fmt.Sprint("configmaps/plain/app-", n), "ci", n)
+	}
+	deleted, err := c.Delete(t.Context(), "/registry/leases/other/lock")
+	testaid.Must(t, err)
+	testaid.Must(t, clitest.ErrOf(c.Compact(t.Context(), deleted.Header.Revision, clientv3.WithCompactPhysical())))
+	for _, writer := range []string{"warden", "keeper", "herder", "ci"} {
+		put("configmaps/shop/by-"+writer, writer, 0)
+	}
+	keys := filepath.Join(t.TempDir(), "keys.yaml")
+	text := "kind: EncryptionConfiguration\nresources: [{providers: [{aesgcm: {keys: [{name: a, secret: " + base64.StdEncoding.EncodeToString(secret) + "}]}}]}]"
+	testaid.Must(t, os.WriteFile(keys, []byte(text), 0o600))
+	flags := " -n shop --encryption-provider-config=" + keys + " --from=" + server.Endpoint
+
+	plan := prints(t, clitest.ExitUsage, fmt.Sprint("undo --revision=", moment, flags), "delete    configmap/by-ci",
+		"warden: a controller, because it keeps rewriting", "keeper: a controller, because it keeps rewriting", "herder: a controller, because it holds")
+	people, _, _ := strings.Cut(prints(t, clitest.ExitOK, "log --summary"+flags), "Controllers")
+	if strings.Count(plan, "delete ") != 1 || strings.Count(people, "/by-") != 1 || !strings.Contains(people, "/by-ci") {
+		t.Errorf("only ci is a pipeline, but got:\n%s\n%s", plan, people)
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -124,7 +125,7 @@ type logger struct {
 	cmd      *cobra.Command
 	format   string
 	noStatus bool
-	by       objects.Writers
+	by       writers.Names
 	printed  int
 }
 

@@ -98,6 +98,9 @@ func writeStep(s *clitest.Store, verb, args string) int64 {
 	return now.Header.Revision
 }
 
+// clock matches the times in an undo plan, which are mostly those of the test's own run.
+var clock = regexp.MustCompile(`(revision \d+, ).* ago\)|( at )(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d`)
+
 // output returns the indented stdout, stderr and exit code of a command.
 func output(t *testing.T, args string) (indented string) {
 	stdout, stderr, code := clitest.Run(t, nil, strings.Fields(args)...)
@@ -107,7 +110,7 @@ func output(t *testing.T, args string) (indented string) {
 	if code != clitest.ExitOK {
 		stderr += fmt.Sprintf("exit code %d\n", code)
 	}
-	for line := range strings.Lines(stdout + stderr) {
+	for line := range strings.Lines(clock.ReplaceAllString(stdout, "$1${2}TIME") + stderr) {
 		indented += strings.TrimRight("    "+line, " \n") + "\n"
 	}
 	return indented

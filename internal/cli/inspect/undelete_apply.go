@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -94,6 +95,10 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 	return nil
 }
 
+func outcomePrinter(cmd *cobra.Command) func(restore.Outcome) {
+	return func(o restore.Outcome) { cli.Printf(cmd, "%s: %s", o.Title, o.Text) }
+}
+
 // run creates the objects through the API server, and reports each on stdout.
 func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Client) error {
 	defer api.Close()
@@ -107,7 +112,7 @@ func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Cl
 	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(api.Server), escape(api.Context))
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	sum, err := plan.Apply(ctx, api, a.dryRun, func(title, outcome string) { cli.Printf(cmd, "%s: %s", title, outcome) })
+	sum, err := plan.Apply(ctx, api, restore.Options{DryRun: a.dryRun, Report: outcomePrinter(cmd)})
 	for _, text := range sum.Warnings {
 		cli.Warnf(cmd, "%s", text)
 	}

@@ -6,14 +6,19 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/undo"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -22,12 +27,12 @@ const undoHelp = `Undo returns the objects of a running cluster to how they were
 place, recreates deleted ones, and deletes those created since. Without names, it covers
 a namespace and the objects of its Helm releases.
 
-It shows the plan, has the API server of your kubeconfig check it, and asks. If any part
-cannot be done, it changes nothing. It never overwrites a concurrent change, and can be
+It shows the plan, has the API server of your kubeconfig check it, and asks. If an object
+cannot be taken back, it changes nothing. It never overwrites a concurrent change, and can be
 interrupted and repeated. Afterwards it prints the command that undoes the undo.
 
-Undo leaves status and the work of controllers alone, and destroys no data. It lists what it
-leaves, and --include overrides that.`
+Undo leaves status and the work of controllers alone, and destroys no data. The plan ends
+with what it leaves, and the next steps. --include, --exclude and --by override its choices.`
 
 const undoExamples = `  # Find the bad change, and go back to before it
   keelson log -A --since=1h --summary
@@ -37,7 +42,10 @@ const undoExamples = `  # Find the bad change, and go back to before it
   keelson undo deploy/web -n shop --at=10m --dry-run
 
   # Take back only what one program did, in a script
-  keelson undo -A --at=1h --by=ci --yes`
+  keelson undo -A --at=1h --by=ci --yes
+
+  # Leave a type, an object and a writer alone
+  keelson undo -n shop --at=10:14 --exclude=secrets,deploy/db,backup-agent`
 
 // undoer is one run of the command.
 type undoer struct {
@@ -48,8 +56,9 @@ type undoer struct {
 	request undo.Request
 
 	// Set by plan.
-	namespaced    bool
-	again, revert string // the commands that continue and undo this one
+	namespaced bool
+	commands   undoCommands
+	revert     string // the command that undoes this one
 }
 
 func newUndo(environ []string) *cobra.Command {
@@ -65,6 +74,7 @@ func newUndo(environ []string) *cobra.Command {
 	f.Lookup("revision").Usage = "go back to this `revision`"
 	f.Lookup("raw").Hidden = true
 	f.StringSliceVar((*[]string)(&u.request.By), "by", nil, "take back only the changes of these `writers`"+writersHelp)
+	f.StringSliceVar(&u.request.Exclude, "exclude", nil, "leave these `names` alone: types, objects as TYPE/NAME, or writers")
 	include := f.StringSlice("include", nil, "also change what is left for these `reasons`: "+undoReasons)
 	f.BoolVar(&u.partial, "partial", false, "continue even if some objects cannot be taken back")
 	f.BoolVar(&u.dryRun, "dry-run", false, "show and check the plan, and change nothing")
@@ -97,19 +107,24 @@ func newUndo(environ []string) *cobra.Command {
 	return cmd
 }
 
-const undoReasons = "data, finalizers, jobs or controlled"
+const undoReasons = "data, finalizers, jobs, controlled, doubtful or suspended"
 
 // parse refuses what other commands only warn of: an unset shell variable must not widen an undo.
 func (u *undoer) parse(include []string) error {
 	f := u.cmd.Flags()
-	for _, name := range []string{"at", "namespace", "selector", "by", "kubeconfig", "context"} {
+	for _, name := range []string{"at", "namespace", "selector", "by", "exclude", "kubeconfig", "context"} {
 		if f.Changed(name) && strings.Trim(cli.FlagText(f.Lookup(name)), ", ") == "" {
 			return config.Usagef("--%s is empty", name)
 		}
 	}
+	for i, word := range u.request.Exclude {
+		if u.request.Exclude[i] = strings.TrimSpace(word); u.request.Exclude[i] == "" {
+			return config.Usagef("--exclude has an empty name")
+		}
+	}
 	for _, name := range include {
-		reason := undo.Reason(strings.TrimSpace(name))
-		if !slices.Contains(undo.Overridable, reason) {
+		reason := decide.Reason(strings.TrimSpace(name))
+		if !slices.Contains(decide.Overridable, reason) {
 			return config.Usagef("--include=%s: use %s", name, undoReasons)
 		}
 		u.request.Include = append(u.request.Include, reason)
@@ -150,12 +165,12 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	}
 	u.namespaced = r.Targets.Namespaced() || r.Targets == nil && !all.AllNamespaces
 	if r.Revision == 0 { // a relative time must not move between two plans
-		r.Revision, err = all.ExactRevision(ctx)
+		r.Revision, r.Time, err = all.ExactRevision(ctx)
 	}
 	if err == nil {
 		plan, err = undo.New(ctx, all.Store, *r)
 	}
-	if mid, ok := errors.AsType[*undo.MidReleaseError](err); ok {
+	if mid, ok := errors.AsType[*decide.MidReleaseError](err); ok {
 		return nil, fmt.Errorf("%w; to go back to before it began, run:\n  %s --revision=%d", err, all.CommandWithout("at", "revision"), mid.Before)
 	}
 	if (errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted)) && all.AddBackups(ctx, true) {
@@ -163,12 +178,35 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	} else if err != nil {
 		return nil, err
 	}
-	u.again = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision"), r.Revision)
-	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision", "by", "include", "partial", "yes"), plan.Newest)
-	if slices.Contains(r.Include, undo.Controlled) || slices.ContainsFunc(r.By, objects.IsController) {
-		u.revert += " --include=controlled"
-	}
+	u.prepareCommands(all, plan)
 	return plan, nil
+}
+
+func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
+	revision := fmt.Sprint(" --revision=", plan.Revision)
+	u.commands = undoCommands{again: all.CommandWithout("at", "revision") + revision, flags: all.SourceFlags("since") + revision}
+	for _, name := range []string{"kubeconfig", "context"} {
+		if flag := u.cmd.Flags().Lookup(name); flag.Changed {
+			u.commands.cluster += " --" + name + "=" + shellquote.Word(flag.Value.String())
+		}
+	}
+	if len(u.request.Exclude) > 0 {
+		u.commands.flags += " --exclude=" + shellquote.Word(strings.Join(u.request.Exclude, ","))
+	}
+	if u.yes {
+		u.commands.flags += " --yes"
+	}
+	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision", "by", "include", "partial", "yes"), plan.Newest)
+	// Undo hands the fields back to their writers, so its own undo must override the same verdicts.
+	for _, reason := range []decide.Reason{decide.Controlled, decide.Doubtful} {
+		if slices.Contains(u.request.Include, reason) {
+			u.revert += " --include=" + string(reason)
+		}
+	}
+	if slices.ContainsFunc(plan.Writers, func(v writers.Verdict) bool { return v.Role() != writers.Person && u.request.By.Match(v.Writer) }) {
+		by := slices.Concat(u.request.By, writers.Names{decide.FieldManager, restore.FieldManager, writers.Text(nil)})
+		u.revert += " --by=" + shellquote.Word(strings.Join(by, ","))
+	}
 }
 
 // review checks and prints the plan. It fails if the plan must not be applied.
@@ -186,6 +224,8 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 		return fmt.Errorf("nothing was changed: %s: %w; select the cluster with --context or --kubeconfig", escape(api.Server), err)
 	case err != nil:
 		return fmt.Errorf("nothing was changed, because the plan cannot be checked: %s: %s", escape(api.Server), escape(err.Error()))
+	case len(plan.Problems) > 0 && len(plan.Advice) > 0 && (len(plan.Steps) == 0 || !u.partial):
+		return fmt.Errorf("nothing was changed, because %s cannot be taken back; see the next steps above, and docs/undo.md#when-undo-refuses", problems)
 	case len(plan.Problems) > 0 && len(plan.Steps) == 0:
 		return fmt.Errorf("%s cannot be taken back", problems)
 	case len(plan.Problems) > 0 && !u.partial:
@@ -195,6 +235,10 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 		cli.Notef(u.cmd, "only the namespace default was compared; for others, use -n or -A")
 	case len(plan.Steps) == 0 && len(u.request.By) > 0:
 		cli.Notef(u.cmd, "keelson log --summary lists the writers and the times of their changes")
+	case len(plan.Steps) == 0 && !plan.Settled():
+		if len(plan.Advice) == 0 {
+			cli.Notef(u.cmd, "to take back an object that is left, name it, and add the flag from its heading")
+		}
 	case len(plan.Steps) == 0:
 		cli.Notef(u.cmd, "changes at the selected second or revision stay; to take one of those back, select an earlier one")
 	case u.dryRun:
@@ -204,7 +248,7 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 }
 
 func (u *undoer) print(plan *undo.Plan) {
-	fmt.Fprint(u.cmd.OutOrStdout(), planText(plan, u.request.Revision))
+	fmt.Fprint(u.cmd.OutOrStdout(), planPrinter{plan, u.commands, time.Now()})
 }
 
 func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
@@ -220,7 +264,7 @@ func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 	}
 	newer, err := u.plan()
 	if err == nil && !plan.Within(newer) {
-		err = errors.New("nothing was changed, because the plan is out of date; for a new one, run:\n  " + u.again)
+		err = errors.New("nothing was changed, because the plan is out of date; for a new one, run:\n  " + u.commands.again)
 	}
 	return err
 }
@@ -228,13 +272,16 @@ func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	ctx, stop := cli.Interruptible(u.cmd)
 	defer stop()
-	failed, err := plan.Apply(ctx, api, func(title, outcome string) { cli.Printf(u.cmd, "%s: %s", title, outcome) })
+	failed, err := plan.Apply(ctx, api, u.partial, outcomePrinter(u.cmd))
+	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
 	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)
 	switch {
+	case errors.Is(err, undo.ErrStopped):
+		return fmt.Errorf("%w; fix the causes or add --partial, and run:\n  %s", err, u.commands.again)
 	case err != nil:
-		return errors.New("the undo was interrupted; to continue, run:\n  " + u.again)
+		return errors.New("the undo was interrupted; to continue, run:\n  " + u.commands.again)
 	case failed > 0:
-		return fmt.Errorf("%s not taken back; fix the causes, and run:\n  %s", objects.Count(failed, "object was", "objects were"), u.again)
+		return fmt.Errorf("%s not taken back in full; fix the causes, and run:\n  %s", objects.Count(failed, "object was", "objects were"), u.commands.again)
 	}
 	return nil
 }

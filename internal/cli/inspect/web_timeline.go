@@ -14,7 +14,9 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undo"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/webdata"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -48,7 +50,7 @@ func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (*web.Tim
 	})
 }
 
-func writersOf(q web.TimelineQuery) objects.Writers {
+func writersOf(q web.TimelineQuery) writers.Names {
 	return strings.FieldsFunc(q.By, func(r rune) bool { return r == ',' })
 }
 
@@ -59,27 +61,23 @@ func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.Timel
 	}
 	r := undo.Request{By: writersOf(q)}
 	if q.At != "" {
-		if t.Moment, err = cli.ParseTime(q.At, time.Now().UTC()); err != nil {
+		if r.Time, err = cli.ParseTime(q.At, time.Now().UTC()); err != nil {
 			return err
 		}
-		if r.Revision, err = all.ExactRevisionAt(ctx, t.Moment); err != nil {
+		if r.Revision, err = all.ExactRevisionAt(ctx, r.Time); err != nil {
 			return err
 		}
 	} else if r.Revision, err = strconv.ParseInt(q.Revision, 10, 64); err != nil || r.Revision <= 0 {
 		return fmt.Errorf("%q is not a revision", q.Revision)
 	}
 	plan, err := undo.New(ctx, all.Store, r)
-	for mid := new(undo.MidReleaseError); errors.As(err, &mid); {
-		r.Revision, t.Moment = mid.Before, time.Time{}
+	for mid := new(decide.MidReleaseError); errors.As(err, &mid); {
+		r.Revision, r.Time = mid.Before, time.Time{}
 		t.Plan = "This plan goes further back, because " + mid.Error() + ".\n"
 		plan, err = undo.New(ctx, all.Store, r)
 	}
 	if err != nil {
 		return err
-	}
-	t.Plan += planText(plan, r.Revision)
-	if len(plan.Steps) == 0 {
-		return nil
 	}
 	scope := "-A"
 	if q.Namespace != "" {
@@ -88,6 +86,12 @@ func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.Timel
 	if len(r.By) > 0 {
 		scope += " --by=" + shellquote.Word(q.By)
 	}
-	t.Command = fmt.Sprintf("keelson undo %s --revision=%d%s", scope, r.Revision, s.reader.SourceFlags("since"))
+	flags := fmt.Sprintf(" --revision=%d%s", r.Revision, s.reader.SourceFlags("since"))
+	commands := undoCommands{again: "keelson undo " + scope + flags, flags: flags}
+	t.Moment = r.Time
+	t.Plan += planPrinter{plan, commands, time.Now().UTC()}.String()
+	if len(plan.Steps) > 0 {
+		t.Command = commands.again
+	}
 	return nil
 }

@@ -85,13 +85,13 @@ func (o *Flags) OpenSince(ctx context.Context) (*Reader, error) {
 	return o.Open(ctx, true)
 }
 
-// ExactRevision is SelectedRevision, but fails where that would warn.
-func (o *Reader) ExactRevision(ctx context.Context) (int64, error) {
+// ExactRevision is SelectedRevision, but fails where that would warn. It also returns the time of --at, or zero.
+func (o *Reader) ExactRevision(ctx context.Context) (int64, time.Time, error) {
 	m, err := o.flags.state.moment("--at")
-	if err != nil || m.Time.IsZero() {
-		return m.Revision, err
+	if err == nil && !m.Time.IsZero() {
+		m.Revision, err = o.ExactRevisionAt(ctx, m.Time)
 	}
-	return o.ExactRevisionAt(ctx, m.Time)
+	return m.Revision, m.Time, err
 }
 
 // ExactRevisionAt returns the revision at a time, unless a gap or a wrong clock puts it in doubt.

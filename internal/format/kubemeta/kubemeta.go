@@ -213,6 +213,23 @@ func timeOf(value []byte) (at time.Time) {
 	return at
 }
 
+// Managers returns the names of the field managers.
+func (m Meta) Managers() []string {
+	names := make([]string, len(m.managers))
+	for i, e := range m.managers {
+		names[i] = e.name
+	}
+	return names
+}
+
+// LastWrite returns the newest Unix time in managedFields, or 0.
+func (m Meta) LastWrite() (newest int64) {
+	for _, e := range m.managers {
+		newest = max(newest, e.time)
+	}
+	return newest
+}
+
 // clockSkew is how many seconds an API server's clock may be behind the store's.
 const clockSkew = 5
 
@@ -222,10 +239,7 @@ func (m Meta) Writer(before Meta, written int64) (name string, status bool) {
 	if m.Deleting && !before.Deleting {
 		return "", false // managedFields do not record who deletes
 	}
-	var newest int64
-	for _, e := range m.managers {
-		newest = max(newest, e.time)
-	}
+	newest := m.LastWrite()
 	var recent, changed []manager
 	for _, e := range m.managers {
 		if e.time < newest {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -50,16 +51,9 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 	_, compacted := o.Revisions()
 	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, s, func(v *past.Version) error {
-		var e *Entry
-		var line *LogLine
-		if v.Brief != nil && v.Thinned == 0 {
-			e = o.ParseKey(v)
-			line = briefLine(e)
-		} else {
-			e = managers.Parse(v)
-			line = o.LineOf(e)
-			line.generated = len(line.By) == 0 && presumablyRoutine(e)
-		}
+		e, line := managers.Describe(v)
+		line.subject = writers.NewSubject(e.Key, "", e.Resource, e.Object.Fields)
+		line.subject.Turnover = len(line.By) == 0 && (line.brief && e.Brief.Turnover || writers.IsTurnover(e.Resource, e.Object.Fields))
 		if (withStatus || line.DropStatus()) && (o.SelectedBefore(e, e.Before) || o.Selects(e)) {
 			lines, stored = append(lines, line), true
 			bytes += len(v.Value)
@@ -71,7 +65,7 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 		return ctx.Err()
 	})
 	if err == nil && !stored && (!s.Since.IsZero() || !s.Until.IsZero()) {
-		stored, err = o.hasVersions(ctx, s)
+		stored, err = o.HasVersions(ctx, s)
 	}
 	if err != nil {
 		return stored, err
@@ -79,8 +73,8 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 	return stored, flush()
 }
 
-// hasVersions reports whether a selected key exists or was deleted. It reads only keys.
-func (o *Store) hasVersions(ctx context.Context, s past.Selection) (found bool, err error) {
+// HasVersions reports whether a selected key exists or was deleted. It reads only keys.
+func (o *Store) HasVersions(ctx context.Context, s past.Selection) (found bool, err error) {
 	scan, stop := context.WithCancel(ctx)
 	defer stop()
 	keys := past.Selection{Ranges: s.Ranges, Match: func(key []byte) bool {
@@ -134,9 +128,9 @@ type LogLine struct {
 	Thinned      int64 `json:"thinned,omitempty"`
 	ThinnedUntil int64 `json:"thinnedUntil,omitempty"`
 
-	key       string
-	brief     bool // its fields were not read
-	generated bool // its writer is unknown, but presumably a controller
+	key     string
+	brief   bool             // its fields were not read
+	subject *writers.Subject // set by Log
 }
 
 type logField struct {
@@ -191,14 +185,33 @@ func (o *Store) LineOf(e *Entry) *LogLine {
 	return line
 }
 
+// Describe is Parse and LineOf for a version that may have come without its values.
+func (h *ManagerHistory) Describe(v *past.Version) (*Entry, *LogLine) {
+	if v.Brief != nil && v.Thinned == 0 {
+		e := h.reader.ParseKey(v)
+		return e, briefLine(e)
+	}
+	e := h.Parse(v)
+	return e, h.reader.LineOf(e)
+}
+
+// Event returns what the version has done to its object.
+func (l *LogLine) Event() writers.Event {
+	switch l.Change {
+	case logCreated:
+		return writers.Created
+	case logDeleting, logDeleted:
+		return writers.Deleted
+	}
+	return writers.Changed
+}
+
 // briefLine describes a version that came without its values.
 func briefLine(e *Entry) *LogLine {
 	line := &LogLine{Revision: e.Revision, Namespace: e.Namespace, Name: e.Title(), Change: logChanged, key: e.Key, brief: true}
 	line.date(e, e.Time)
 	if e.Brief.Writer != "" {
 		line.By = []string{e.Brief.Writer}
-	} else {
-		line.generated = e.Brief.Turnover
 	}
 	switch {
 	case e.Deleted:
@@ -244,6 +257,12 @@ const unknown = "unknown"
 // FormatTime formats a time as Kubernetes does.
 func FormatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
+// ParseTime is the inverse of FormatTime. It returns zero for any other text.
+func ParseTime(text string) time.Time {
+	at, _ := time.Parse(time.RFC3339, text)
+	return at
+}
+
 // at returns the revision. For a deletion, this can be a range that contains it.
 func (l *LogLine) at() string {
 	if l.ThinnedUntil > l.Revision {
@@ -255,21 +274,19 @@ func (l *LogLine) at() string {
 	return fmt.Sprint(l.Revision)
 }
 
-// when returns the time, or the times before and after.
+// when returns the time, or the times before and after. It uses the local zone, as --at does.
 func (l *LogLine) when() string {
+	local := func(stamp string) string { return ParseTime(stamp).Local().Format(time.RFC3339) }
 	switch {
 	case l.Time != "":
-		return l.Time
+		return local(l.Time)
 	case l.Until == "":
 		return unknown
 	case l.After == "":
-		return "until " + l.Until
+		return "until " + local(l.Until)
 	}
-	until := l.Until
-	if day := len(time.DateOnly + "T"); l.After[:day] == until[:day] {
-		until = until[day:]
-	}
-	return l.After + " to " + until
+	after := local(l.After)
+	return after + " to " + strings.TrimPrefix(local(l.Until), after[:len(time.DateOnly+"T")])
 }
 
 // Describe returns what was changed, with at most this many fields; 0 means all.
@@ -330,5 +347,5 @@ func (l *LogLine) Cells(most int) []string {
 	if l.Namespace != "" {
 		name += " -n " + l.Namespace
 	}
-	return []string{l.at(), l.when(), WriterText(l.By), escape(name), escape(l.Describe(most))}
+	return []string{l.at(), l.when(), writers.Text(l.By), escape(name), escape(l.Describe(most))}
 }

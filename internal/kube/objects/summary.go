@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -24,8 +25,6 @@ type Activity struct {
 }
 
 const (
-	// busyChanges to one object mark a program as a controller, whatever its name.
-	busyChanges = 20
 	// A bad deployment must not share its line with the good one before it, unless there are many.
 	pauseSeconds = 5
 	maxBursts    = 5
@@ -35,20 +34,23 @@ const (
 
 // Summarize is Log with a line for each burst of changes by a person or pipeline to an object, the oldest first. A line for
 // each object that controllers have changed follows, the busiest first.
-func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool, by Writers) (all []*Activity, stored bool, err error) {
+func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool, by writers.Names) (all []*Activity, stored bool, err error) {
 	if len(o.Labels) == 0 { // a selector needs the values
 		s.Pick = past.PickActivity
 	}
-	groups := make(map[[2]string]*group)
+	groups, inquiry := make(map[[2]string]*group), o.NewInquiry()
+	byController := func(l *LogLine) bool { return inquiry.Judge(l.subject, l.Event(), l.By).Role() == writers.Controller }
 	stored, err = o.Log(ctx, s, withStatus, func(lines []*LogLine) error {
 		for _, l := range lines {
 			if l.Change == logOldest || len(by) > 0 && !by.Match(l.By...) {
 				continue
 			}
-			id := [2]string{l.key, WriterText(l.By)}
+			id := [2]string{l.key, writers.Text(l.By)}
 			plain := !strings.HasPrefix(l.key, o.Prefix)
-			if !l.IsEdit() && !plain || l.generated || l.Thinned > 0 || OnlyControllers(l.By) {
+			if !l.IsEdit() && !plain || l.Thinned > 0 || byController(l) {
 				id[1] = ""
+			} else {
+				inquiry.Ask(l.subject, l.Event(), l.By)
 			}
 			if groups[id] == nil {
 				groups[id] = &group{whole: newActivity(l, id[1] == "")}
@@ -57,8 +59,11 @@ func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool
 		}
 		return nil
 	})
-	for id, g := range groups {
-		g.whole.Routine = g.whole.Routine || g.whole.Changes >= busyChanges && !deployers.MatchString(id[1])
+	if err == nil {
+		err = inquiry.Run(ctx)
+	}
+	for _, g := range groups {
+		g.whole.Routine = !slices.ContainsFunc(g.samples, func(l *LogLine) bool { return !byController(l) })
 		if g.whole.Routine || len(g.bursts) > maxBursts {
 			all = append(all, g.whole)
 		} else {
@@ -79,13 +84,20 @@ func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool
 
 // group has the changes of one writer, or of all controllers, to one object.
 type group struct {
-	whole  *Activity
-	bursts []*Activity // the same changes, split at pauses
+	whole   *Activity
+	bursts  []*Activity // the same changes, split at pauses
+	samples []*LogLine  // one of each event, to judge when the evidence is complete
 }
 
 func (g *group) add(l *LogLine) {
 	g.whole.add(l)
-	if g.whole.Routine || len(g.bursts) > maxBursts {
+	if g.whole.Routine {
+		return
+	}
+	if !slices.ContainsFunc(g.samples, func(other *LogLine) bool { return other.Event() == l.Event() }) {
+		g.samples = append(g.samples, l)
+	}
+	if len(g.bursts) > maxBursts {
 		return
 	}
 	if g.bursts == nil || g.endsBurst(l) {

@@ -34,6 +34,9 @@ var (
 
 // API reads and writes objects of any kind. It is used by one goroutine.
 type API struct {
+	// Await, unless it is nil, gets the error of each request. It may wait, and reports whether to send the request again.
+	Await func(error) bool
+
 	client  *client.Client
 	manager string
 	dryRun  bool
@@ -164,8 +167,12 @@ func retry(ctx context.Context, temporary func(error) bool, try func() error) er
 // do sends a request, and repeats it while the server sheds load.
 func (r *API) do(ctx context.Context, method, path string, body any) (answer map[string]any, err error) {
 	err = retry(ctx, func(err error) bool { return client.Code(err) == http.StatusTooManyRequests }, func() (err error) {
-		answer, err = r.client.Do(ctx, method, path, body)
-		return err
+		for {
+			answer, err = r.client.Do(ctx, method, path, body)
+			if err == nil || r.Await == nil || !r.Await(err) {
+				return err
+			}
+		}
 	})
 	return answer, err
 }

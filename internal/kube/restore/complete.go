@@ -51,7 +51,7 @@ func (r *restorer) awaitQuota(ctx context.Context, o *Object) error {
 	})
 	if errors.Is(err, errNotCounted) && ctx.Err() == nil {
 		r.uncounted = true
-		r.report(o.Title, "may not limit the restored workloads: "+err.Error())
+		r.note(o, "may not limit the restored workloads: "+err.Error())
 		return nil
 	}
 	return err
@@ -93,11 +93,11 @@ func (r *restorer) restoreScaledToZero(ctx context.Context, o *Object) error {
 	})
 	switch {
 	case client.Code(err) == http.StatusForbidden: // even a namespace's admin may not write a status
-		r.report(o.Title, "cannot scale its workload up from zero, because this user may not restore its status; scale the workload up by hand")
+		r.note(o, "cannot scale its workload up from zero, because this user may not restore its status; scale the workload up by hand")
 	case err != nil:
 		return fmt.Errorf("restoring its condition ScaledToZero: %w", err)
 	case changed:
-		r.did(o, "given its condition ScaledToZero")
+		r.did(o, Done, "given its condition ScaledToZero")
 	}
 	return nil
 }
@@ -132,13 +132,13 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 		return fmt.Errorf("restoring its status: %w", err)
 	case changed && (slices.Contains(r.dropped, "status") || r.dryRun && o.statusUnknown):
 		r.dropped = nil
-		r.did(o, "left WITHOUT its status, which the schema of its definition does not have")
+		r.did(o, Noted, "left WITHOUT its status, which the schema of its definition does not have")
 	case changed:
-		r.did(o, "given its status")
+		r.did(o, Done, "given its status")
 	case o.created:
-		r.report(o.Title, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
+		r.note(o, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
 	case !slices.ContainsFunc(nested.List(o.current, "metadata", "managedFields"), own):
-		r.report(o.Title, "has a status from a controller, which is not replaced")
+		r.note(o, "has a status from a controller, which is not replaced")
 	}
 	return nil
 }

@@ -70,8 +70,9 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 		r.dropped = append(r.dropped, o.lostFields(made)...)
 	}
 	o.statusUnknown = slices.Contains(r.dropped, "status")
-	if r.did(o, "created"); len(refused) > 0 {
-		r.report(o.Title, "cannot keep its old "+strings.Join(refused, ", ")+": in use, or not allowed in this cluster")
+	r.did(o, Done, "created")
+	if len(refused) > 0 {
+		r.note(o, "cannot keep its old "+strings.Join(refused, ", ")+": in use, or not allowed in this cluster")
 	}
 	return nil
 }

@@ -51,11 +51,11 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		updated, err := r.Write(ctx, http.MethodPatch, o.path(), o.Manifest)
 		if err == nil {
 			o.current, o.created, o.updated = updated, true, true
-			r.did(o, "updated")
+			r.did(o, Done, "updated")
 		}
 		return err
 	}
-	r.report(o.Title, "exists"+o.difference())
+	r.options.Report(Outcome{Title: o.Title, Result: Exists, Text: "exists" + o.difference()})
 	if o.is("PersistentVolumeClaim") {
 		return r.unblockClaim(ctx, o)
 	}

@@ -54,7 +54,7 @@ func Marker(manager string, apiVersion any) map[string]any {
 // --server-side would take over all of them, and remove those that other programs had set.
 func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
 	former := make(map[string][]any) // by the subresource that undelete has written
-	if Applied(o.Stored) || nested.String(o.Stored, "metadata", "annotations", LastApplied) != "" {
+	if r.options.Managers || Applied(o.Stored) || nested.String(o.Stored, "metadata", "annotations", LastApplied) != "" {
 		former[""] = formerManagers(o.Stored)
 	}
 	if status := managersOf(o.Stored, "status"); o.custom() && slices.ContainsFunc(status, applies) {

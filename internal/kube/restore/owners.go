@@ -33,7 +33,7 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
 		}
 		if !slices.ContainsFunc(ownersOf(o.current), namesake) {
-			r.report(o.Title, "not linked to "+owner+why)
+			r.note(o, "not linked to "+owner+why)
 		}
 	}
 	switch {
@@ -41,13 +41,13 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 		reportMissing(", because --apply did not create it")
 		return nil
 	case r.dryRun && o.created && r.restored[old]:
-		r.did(o, "linked to "+owner)
+		r.did(o, Done, "linked to "+owner)
 		return nil
 	}
 	uid, err := r.ownerUID(ctx, o.namespace(), ref)
 	switch {
 	case errors.Is(err, errNamespacedOwner):
-		r.report(o.Title, "not linked to "+owner+": "+err.Error())
+		r.note(o, "not linked to "+owner+": "+err.Error())
 		return nil
 	case err != nil:
 		return fmt.Errorf("looking up its owner %s: %w", owner, err)
@@ -64,7 +64,7 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 			return nil
 		}
 		if o.LinkedUID != "" && o.LinkedUID == uidOf(o.current) {
-			r.report(o.Title, "not linked to "+owner+" again: the reference was removed after an earlier restore")
+			r.note(o, "not linked to "+owner+" again: the reference was removed after an earlier restore")
 			return nil
 		}
 		return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
@@ -76,7 +76,7 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 		return fmt.Errorf("linking it to %s: %w", owner, err)
 	}
 	if changed {
-		r.did(o, "linked to "+owner)
+		r.did(o, Done, "linked to "+owner)
 	}
 	return nil
 }

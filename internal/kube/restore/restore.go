@@ -68,10 +68,20 @@ func (o *Object) custom() bool { return o.is("") }
 // Summary counts the objects of a run. One that was created but not completed counts as failed.
 type Summary struct{ Created, Updated, Existing, Failed int }
 
+// Options configure a run.
+type Options struct {
+	Report   func(Outcome)
+	DryRun   bool // the API server validates but stores nothing
+	NoLinks  bool // a later run restores the owner references
+	Managers bool // restore the field managers of all objects, not only of applied ones
+
+	Await func(error) bool // see API.Await
+}
+
 // restorer is one run.
 type restorer struct {
 	*API
-	report func(title, outcome string)
+	options Options
 
 	restored   map[string]bool         // old UIDs of all objects of the run
 	volumes    map[string]bool         // names of the run's persistent volumes
@@ -84,13 +94,14 @@ type restorer struct {
 }
 
 // Run restores the objects, and reports each outcome. A refused object does not stop it. The
-// error says why it stopped early. With dryRun, the API server validates but stores nothing.
-func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun bool, report func(title, outcome string)) (Summary, error) {
+// error says why it stopped early.
+func Run(ctx context.Context, client *client.Client, objects []*Object, options Options) (Summary, error) {
 	r := &restorer{
-		API: NewAPI(client, FieldManager, dryRun), report: report, restored: make(map[string]bool),
+		API: NewAPI(client, FieldManager, options.DryRun), options: options, restored: make(map[string]bool),
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool),
 		staying: make(map[string]bool), missing: make(map[prerequisite]string),
 	}
+	r.Await = options.Await
 	var sum Summary
 	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
 		return sum, fmt.Errorf("%s: %w", client.Server, err)
@@ -101,7 +112,7 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, dryRun b
 		}
 	}
 	err := r.each(ctx, objects, r.restore)
-	if err == nil {
+	if err == nil && !options.NoLinks {
 		err = r.each(ctx, objects, r.link)
 	}
 	for _, o := range objects {
@@ -125,14 +136,10 @@ func (r *restorer) each(ctx context.Context, objects []*Object, step func(contex
 		writes := r.writes
 		err := step(ctx, o)
 		o.Written = o.Written || r.writes > writes
-		switch {
-		case err == nil:
+		if err == nil {
 			continue
-		case errors.Is(err, ErrUnknown):
-			r.report(o.Title, err.Error())
-		default:
-			r.report(o.Title, "failed: "+err.Error())
 		}
+		r.options.Report(Failure(o.Title, err))
 		if o.failed = true; o.current == nil {
 			r.noteMissing(o)
 		}
@@ -197,15 +204,20 @@ func (r *restorer) define(o *Object) {
 // assumeCreated reports an object that a dry run cannot validate, because it needs one that a real run would have created.
 func (r *restorer) assumeCreated(o *Object, needs string) {
 	o.created = true
-	r.report(o.Title, "would be created (not validated: "+needs+" does not exist yet)")
+	r.options.Report(Outcome{Title: o.Title, Result: Done, Text: "would be created (not validated: " + needs + " does not exist yet)"})
+}
+
+func (r *restorer) note(o *Object, text string) {
+	r.options.Report(Outcome{Title: o.Title, Result: Noted, Text: text})
 }
 
 // did reports a change, which a dry run has not made.
-func (r *restorer) did(o *Object, change string) {
+func (r *restorer) did(o *Object, result Result, change string) {
 	if r.dryRun {
 		change = "would be " + change
 	}
 	if len(r.dropped) > 0 {
+		result = Noted
 		slices.Sort(r.dropped)
 		change += ", but WITHOUT fields that the API server does not know: " + strings.Join(slices.Compact(r.dropped), ", ")
 		r.dropped = nil
@@ -216,7 +228,7 @@ func (r *restorer) did(o *Object, change string) {
 		}
 	}
 	r.warnings = nil
-	r.report(o.Title, change)
+	r.options.Report(Outcome{Title: o.Title, Result: result, Text: change})
 }
 
 // ours reports whether this run or an earlier one created the object.

@@ -98,7 +98,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		var lost, advice string
 		switch {
 		case client.Code(err) == http.StatusForbidden: // a claim that waits is safer than one that starts empty
-			r.report(claim.Title, fmt.Sprintf("keeps volume %s, which this user may not read; it stays pending if the volume is gone or released", name))
+			r.note(claim, fmt.Sprintf("keeps volume %s, which this user may not read; it stays pending if the volume is gone or released", name))
 			return nil
 		case err != nil:
 			return err
@@ -117,7 +117,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 			lost = "belongs to claim " + nested.String(ref, "namespace") + "/" + nested.String(ref, "name")
 		case nested.String(ref, "uid") == "": // free, or already reserved
 			if doubt := DataInDoubt(volume); doubt != "" {
-				r.report(claim.Title, doubt)
+				r.note(claim, doubt)
 			}
 			if ref == nil {
 				r.matchFree(claim, volume)
@@ -132,7 +132,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		if !keeps {
 			delete(nested.Map(claim.Manifest, "spec"), "volumeName")
 		}
-		r.report(claim.Title, outcome+advice)
+		r.note(claim, outcome+advice)
 		return nil
 	})
 }
@@ -151,7 +151,7 @@ func (r *restorer) matchFree(claim *Object, volume map[string]any) {
 		field = "storageClassName"
 	}
 	if field != "" {
-		r.report(claim.Title, fmt.Sprintf("stays pending: its free volume %s does not match its %s", nested.String(volume, "metadata", "name"), field))
+		r.note(claim, fmt.Sprintf("stays pending: its free volume %s does not match its %s", nested.String(volume, "metadata", "name"), field))
 	}
 }
 
@@ -201,7 +201,7 @@ func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
 	}
 	claim, err := r.get(ctx, "/api/v1/namespaces/"+url.PathEscape(namespace)+"/persistentvolumeclaims/"+url.PathEscape(name))
 	if client.Code(err) == http.StatusForbidden {
-		r.report(volume.Title, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; "+
+		r.note(volume, fmt.Sprintf("is reserved for claim %s/%s, which this user may not read; "+
 			"if the claim still exists, it stays Lost", namespace, name))
 		return nil
 	}
@@ -231,14 +231,14 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 			return fmt.Errorf("the pending claim cannot bind its former volume %s, which does not match its %s; "+
 				"delete that claim, and undelete the original by name with --revision (keelson log lists them)", name, mismatch(claim.current, volume))
 		case uid == "" || uid == uidOf(claim.current):
-			r.report(claim.Title, "is pending, and its former volume "+name+" is reserved for it")
+			r.note(claim, "is pending, and its former volume "+name+" is reserved for it")
 			return nil
 		case retained(volume) && released(volume):
 			return r.reserve(ctx, claim, volume)
 		}
 	}
 	if current != name {
-		r.report(claim.Title, "does not use its former volume "+name)
+		r.note(claim, "does not use its former volume "+name)
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string
 	if _, err := r.Write(ctx, http.MethodPatch, volumePath(name), patch); err != nil {
 		return fmt.Errorf("reserving volume %s: %w", name, err)
 	}
-	r.did(claim, "given its retained volume "+name)
+	r.did(claim, Noted, "given its retained volume "+name)
 	return nil
 }
 

@@ -38,7 +38,7 @@ func fakeRun(t *testing.T, handle http.HandlerFunc) (*restorer, *strings.Builder
 	}
 	t.Cleanup(client.Close)
 	var out strings.Builder
-	return &restorer{API: NewAPI(client, FieldManager, false), report: func(_, outcome string) { fmt.Fprintln(&out, outcome) }}, &out
+	return &restorer{API: NewAPI(client, FieldManager, false), options: Options{Report: func(o Outcome) { fmt.Fprintln(&out, o.Text) }}}, &out
 }
 
 func TestClaimMustMatchVolume(t *testing.T) {

@@ -92,37 +92,46 @@ type Result struct {
 	Advice   []string
 }
 
-// Clone returns a plan for another call of Apply, which modifies the objects.
-func (p *Plan) Clone() *Plan {
-	clone := *p
-	clone.Objects = nil
+// Subset returns a plan with copies of the wanted objects. Each call of Apply needs its own, because it modifies them.
+func (p *Plan) Subset(wanted func(title string) bool) *Plan {
+	subset := *p
+	subset.Objects, subset.unreadable = nil, nil
 	for _, o := range p.Objects {
-		o = new(*o)
-		o.Manifest, o.Stored = nested.Clone(o.Manifest), nested.Clone(o.Stored)
-		clone.Objects = append(clone.Objects, o)
-	}
-	return &clone
-}
-
-// Apply creates the objects through an API server; see restore.Run. Its reports are safe to print.
-func (p *Plan) Apply(ctx context.Context, api *client.Client, dryRun bool, report func(title, outcome string)) (r Result, err error) {
-	masked := func(title, outcome string) {
-		if result, cause, ok := strings.Cut(outcome, ": "); ok {
-			outcome = result + ": " + objects.MaskQuoted(cause, p.secrets[title])
+		if wanted(o.Title) {
+			o = new(*o)
+			o.Manifest, o.Stored = nested.Clone(o.Manifest), nested.Clone(o.Stored)
+			subset.Objects = append(subset.Objects, o)
 		}
-		report(title, escape(outcome))
 	}
 	for _, o := range p.unreadable {
-		masked(o.Title, "failed: "+o.Err.Error())
+		if wanted(o.Title) {
+			subset.unreadable = append(subset.unreadable, o)
+		}
 	}
-	r.Summary, err = restore.Run(ctx, api, p.Objects, dryRun, masked)
+	return &subset
+}
+
+// Apply creates the objects through an API server; see restore.Run. The texts of its outcomes are safe to print.
+func (p *Plan) Apply(ctx context.Context, api *client.Client, options restore.Options) (r Result, err error) {
+	report := options.Report
+	options.Report = func(o restore.Outcome) {
+		if result, cause, ok := strings.Cut(o.Text, ": "); ok {
+			o.Text = result + ": " + objects.MaskQuoted(cause, p.secrets[o.Title])
+		}
+		o.Text = escape(o.Text)
+		report(o)
+	}
+	for _, o := range p.unreadable {
+		options.Report(restore.Failure(o.Title, o.Err))
+	}
+	r.Summary, err = restore.Run(ctx, api, p.Objects, options)
 	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
 	for _, o := range p.Objects {
 		for _, text := range o.Warnings {
 			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(objects.MaskQuoted(text, p.secrets[o.Title])))
 		}
 	}
-	if p.ifCreated != "" && r.Created > 0 && !dryRun {
+	if p.ifCreated != "" && r.Created > 0 && !options.DryRun {
 		r.Advice = append(r.Advice, p.ifCreated)
 	}
 	if p.ifExisting != "" && r.Existing > 0 {

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // Routine reports whether a tombstone, read with Selection.Before, is part of a cluster's normal
@@ -22,8 +22,7 @@ func Routine(store *objects.Store, e *objects.Entry) bool {
 	if err != nil {
 		return disposable(e) || errors.Is(err, past.ErrThinned)
 	}
-	_, left := new(manifest.Maker).Make(last)
-	return left != "" && (left != manifest.Ended || len(ownerRefs(last)) > 0) // any pod looks finished when it is deleted
+	return writers.IsTurnover(e.Resource, last.Fields)
 }
 
 // Recent returns the last deletion of each selected object in revision order, except routine ones.

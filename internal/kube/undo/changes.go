@@ -9,194 +9,252 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/change"
 )
+
+// observer reads what package decide needs to know.
+type observer struct {
+	*objects.Store
+	Request
+	cluster decide.Cluster
+
+	excluded []exclusion
+	changes  map[string]*decide.Change // by key
+	around   map[string]differences    // all differences by namespace; "" is the cluster
+}
+
+func observe(ctx context.Context, store *objects.Store, r Request) (*observer, error) {
+	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
+	for _, stage := range []func(context.Context) error{
+		o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions,
+		o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
+	} {
+		if err := stage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(o.cluster.Changes, func(a, b *decide.Change) int { return cmp.Compare(a.Key, b.Key) })
+	return o, nil
+}
 
 // difference is a key that was written since the requested revision.
 type difference struct {
 	*objects.Entry                // only the key
 	earlier, latest *past.Version // nil if there is no object
-
-	// Set by decode. An object that is absent or unreadable is nil.
-	then, now map[string]any
-	err       error // why one of them is unknown
-	decoded   bool
-
-	conflict string // a later change by someone else
-	scaling  scaling
-}
-
-func (d *difference) title() string {
-	e := *d.Entry
-	e.Object.Fields = d.either()
-	return e.FullTitle()
-}
-
-// either returns the newest known object.
-func (d *difference) either() map[string]any {
-	if d.now != nil {
-		return d.now
-	}
-	return d.then
-}
-
-// replaced reports whether the object was deleted and created again.
-func (d *difference) replaced() bool {
-	return d.then != nil && d.now != nil && uidOf(d.then) != uidOf(d.now)
 }
 
 // differences are indexed by key.
 type differences map[string]*difference
 
-func (all differences) sorted() []*difference {
-	return slices.SortedFunc(maps.Values(all), func(a, b *difference) int { return cmp.Compare(a.Key, b.Key) })
-}
-
 var errNewer = errors.New("it has fields that this release of keelson does not know")
 
-func (p *planner) decode(d *difference) *difference {
-	if d.decoded {
-		return d
-	}
-	read := func(v *past.Version) map[string]any {
-		if v == nil {
-			return nil
-		}
-		e := p.Peek(v)
-		d.err = cmp.Or(d.err, e.Err)
-		if slices.ContainsFunc(e.Object.Unknown, func(path string) bool { return !objects.InStatus(path) }) {
-			d.err = cmp.Or(d.err, errNewer)
-		}
-		return e.Object.Fields
-	}
-	d.then, d.now, d.decoded = read(d.earlier), read(d.latest), true
-	if terminating(d.then) { // its deletion was already decided
-		d.earlier, d.then = nil, nil
-	}
-	return d
+// retain copies a version, which is otherwise valid only during a callback.
+func retain(v *past.Version) *past.Version {
+	return &past.Version{Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value), Revision: v.Revision, Created: v.Created}
 }
 
-// objectsIn selects a namespace with its objects, or with "", all objects.
-func (p *planner) objectsIn(namespace string) past.Selection {
-	return past.Selection{Ranges: []past.Range{past.Prefix(p.Prefix)}, Match: func(key []byte) bool {
-		e := p.ParseKey(&past.Version{Key: key})
-		inside := namespace == "" || e.Namespace == namespace || e.Resource.Kind == "Namespace" && e.Name == namespace
-		return inside && e.Resource.Name != "" && !objects.Noisy(e.Resource)
+func (o *observer) stateOf(v *past.Version) decide.State {
+	if v == nil {
+		return decide.State{}
+	}
+	e := o.Peek(v)
+	if slices.ContainsFunc(e.Object.Unknown, func(path string) bool { return !objects.InStatus(path) }) {
+		e.Err = cmp.Or(e.Err, errNewer)
+	}
+	return decide.State{Version: v, Fields: e.Object.Fields, Err: e.Err}
+}
+
+func (o *observer) objectOf(key []byte, fields map[string]any) decide.Object {
+	e := o.ParseKey(&past.Version{Key: key})
+	e.Object.Fields = fields
+	return decide.Object{
+		Key: e.Key, Title: e.FullTitle(), Ref: e.Title(), Resource: e.Resource, Namespace: e.Namespace, Name: e.Name, Excluded: o.excludes(e),
+	}
+}
+
+func (o *observer) decode(d *difference) *decide.Change {
+	c := &decide.Change{Then: o.stateOf(d.earlier), Now: o.stateOf(d.latest)}
+	c.Object = o.objectOf([]byte(d.Key), c.Newest())
+	c.Routine = c.IsRoutine()
+	return c
+}
+
+func (o *observer) add(c *decide.Change, selected bool) {
+	c.Selected = selected
+	o.changes[c.Key], o.cluster.Changes = c, append(o.cluster.Changes, c)
+}
+
+// selects reports whether a selected change matches, other than a routine one.
+func (o *observer) selects(matches func(*decide.Change) bool) bool {
+	return slices.ContainsFunc(o.cluster.Changes, func(c *decide.Change) bool { return c.Selected && !c.Routine && matches(c) })
+}
+
+// where selects the objects whose keys match, except those of which every version is routine.
+func (o *observer) where(matches func(*objects.Entry) bool) past.Selection {
+	return past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Match: func(key []byte) bool {
+		e := o.ParseKey(&past.Version{Key: key})
+		return undoable(e) && matches(e)
 	}}
 }
 
+func undoable(e *objects.Entry) bool {
+	return e.Resource.Name != "" && !writers.IsTurnover(e.Resource, nil)
+}
+
+// inside reports whether an object is a namespace or in it. "" is the cluster.
+func inside(e *objects.Entry, namespace string) bool {
+	return namespace == "" || e.Namespace == namespace || e.Resource.Kind == "Namespace" && e.Name == namespace
+}
+
 // scope returns the namespace to read for an object of the given one.
-func (p *planner) scope(namespace string) string {
-	if p.AllNamespaces {
+func (o *observer) scope(namespace string) string {
+	if o.AllNamespaces {
 		return ""
 	}
 	return namespace
 }
 
 // changesIn is compare for a namespace, or with "", for the cluster.
-func (p *planner) changesIn(ctx context.Context, namespace string) (_ differences, err error) {
-	if namespace = p.scope(namespace); p.around[namespace] == nil {
-		p.around[namespace], err = p.compare(ctx, p.objectsIn(namespace))
+func (o *observer) changesIn(ctx context.Context, namespace string) (_ differences, err error) {
+	if namespace = o.scope(namespace); o.around[namespace] == nil {
+		o.around[namespace], err = o.compare(ctx, o.where(func(e *objects.Entry) bool { return inside(e, namespace) }))
 	}
-	return p.around[namespace], err
+	return o.around[namespace], err
 }
 
 // compare returns the selected keys that were written since the revision.
-func (p *planner) compare(ctx context.Context, s past.Selection) (differences, error) {
+func (o *observer) compare(ctx context.Context, s past.Selection) (differences, error) {
 	all, unchanged := make(differences), make(map[string]bool)
-	add := func(v *past.Version) (*difference, *past.Version) {
-		v = &past.Version{Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value), Revision: v.Revision, Created: v.Created}
+	of := func(v *past.Version) *difference {
 		if all[string(v.Key)] == nil {
-			all[string(v.Key)] = &difference{Entry: p.ParseKey(&past.Version{Key: v.Key})}
+			all[string(v.Key)] = &difference{Entry: o.ParseKey(&past.Version{Key: v.Key})}
 		}
-		return all[string(v.Key)], v
+		return all[string(v.Key)]
 	}
-	err := p.Live(ctx, s, 0, func(v *past.Version) error {
-		if v.Revision <= p.Revision {
+	err := o.Live(ctx, s, 0, func(v *past.Version) error {
+		if v.Revision <= o.Revision {
 			unchanged[string(v.Key)] = true
-			return nil
+		} else {
+			of(v).latest = retain(v)
 		}
-		d, v := add(v)
-		d.latest = v
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	s.Thinned = true
-	return all, p.Live(ctx, s, p.Revision, func(v *past.Version) error {
+	return all, o.Live(ctx, s, o.Revision, func(v *past.Version) error {
 		if !unchanged[string(v.Key)] {
-			d, v := add(v)
-			d.earlier = v
+			of(v).earlier = retain(v)
 		}
 		return nil
 	})
 }
 
-// selectChanges selects the differences that the request names.
-func (p *planner) selectChanges(ctx context.Context) (err error) {
+// readSelected reads the changes that the request names.
+func (o *observer) readSelected(ctx context.Context) (err error) {
 	var all differences
-	if len(p.Targets) == 0 {
-		all, err = p.changesIn(ctx, p.Namespace)
+	if len(o.Targets) == 0 {
+		all, err = o.changesIn(ctx, o.Namespace)
 	} else {
-		all, err = p.compare(ctx, p.Targets.Selection())
+		all, err = o.compare(ctx, o.Targets.Selection())
 	}
 	if err != nil {
 		return err
 	}
-	if err := p.checkNames(ctx, all); err != nil {
-		return err
+	matches := func(s decide.State) bool {
+		return s.Err != nil || s.Fields != nil && o.Labels.Matches(object.Object{Fields: s.Fields})
 	}
-	p.selected = make(differences)
-	return p.add(ctx, all, func(d *difference) bool {
-		matches := func(fields map[string]any) bool {
-			return fields != nil && p.Labels.Matches(object.Object{Fields: fields})
+	for _, d := range all {
+		if c := o.decode(d); undoable(d.Entry) && (matches(c.Then) || matches(c.Now)) {
+			o.add(c, true)
 		}
-		return d.Resource.Name != "" && !objects.Noisy(d.Resource) && (p.decode(d).err != nil || matches(d.then) || matches(d.now))
-	})
+	}
+	return o.checkNames(ctx, all)
 }
 
 // checkNames tells a mistyped name from an object that has not changed.
-func (p *planner) checkNames(ctx context.Context, changed differences) error {
-	named := p.Targets
-	if len(named) == 0 && len(changed) == 0 && !p.AllNamespaces {
-		named = objects.Targets{{Range: past.Key(p.Prefix + "namespaces/" + p.Namespace), Label: fmt.Sprintf("namespace %q", p.Namespace)}}
+func (o *observer) checkNames(ctx context.Context, changed differences) error {
+	named := o.Targets
+	if len(named) == 0 && len(changed) == 0 && !o.AllNamespaces {
+		named = objects.Targets{{Range: past.Key(o.Prefix + "namespaces/" + o.Namespace), Label: fmt.Sprintf("namespace %q", o.Namespace)}}
 	}
 	for _, t := range named {
 		if !t.Single() || changed[t.From] != nil {
 			continue
 		}
-		found := false
-		if err := p.Versions(ctx, past.Selection{Ranges: []past.Range{t.Range}, Pick: past.PickOutline}, func(*past.Version) error {
-			found = true
-			return nil
-		}); err != nil {
-			return err
-		}
-		if !found {
-			return fmt.Errorf("not found: %s", t.Label)
+		if found, err := o.HasVersions(ctx, past.In(t.Range)); !found {
+			return cmp.Or(err, fmt.Errorf("not found: %s", t.Label))
 		}
 	}
 	return nil
 }
 
-// add selects the wanted differences, as far as the requested writers have made them.
-func (p *planner) add(ctx context.Context, all differences, wanted func(*difference) bool) (err error) {
-	all = maps.Clone(all)
-	maps.DeleteFunc(all, func(_ string, d *difference) bool { return !wanted(d) })
-	if len(p.By) > 0 && len(all) > 0 {
-		all, err = p.attribute(ctx, all)
+// readReleases selects the objects that the changed releases of a namespace have outside it, such as ClusterRoles.
+func (o *observer) readReleases(ctx context.Context) error {
+	changed := make(map[decide.Release]bool)
+	for _, c := range o.changes {
+		changed[c.Record()] = true
 	}
-	maps.Copy(p.selected, all)
+	delete(changed, decide.Release{})
+	if len(changed) == 0 || len(o.Targets)+len(o.Labels) > 0 || o.AllNamespaces {
+		return nil
+	}
+	mentions := func(v *past.Version) bool { // spares decoding the cluster
+		return v != nil && (bytes.Contains(v.Value, []byte(o.Namespace)) || !bytes.HasPrefix(v.Value, []byte("k8s\x00")))
+	}
+	all, err := o.changesIn(ctx, "")
+	for key, d := range all {
+		if o.changes[key] != nil || !mentions(d.earlier) && !mentions(d.latest) {
+			continue
+		}
+		if c := o.decode(d); changed[decide.ReleaseOf(c.Then.Fields)] || changed[decide.ReleaseOf(c.Now.Fields)] {
+			o.add(c, true)
+		}
+	}
 	return err
 }
 
-func uidOf(fields map[string]any) string { return nested.String(fields, "metadata", "uid") }
-
-func ownersOf(fields map[string]any) []any { return nested.List(fields, "metadata", "ownerReferences") }
-
-func terminating(fields map[string]any) bool { return !change.DeletionBegan(fields).IsZero() }
+// readNearby adds what may have been deleted with the selected objects, or installed and removed with a workload.
+func (o *observer) readNearby(ctx context.Context) error {
+	nearby, searched := make(differences), make(map[string]bool)
+	for _, c := range o.changes {
+		if c.Missing() && !c.Routine {
+			searched[o.scope(c.ContentsIn())] = true
+		}
+	}
+	for namespace := range searched {
+		all, err := o.changesIn(ctx, namespace)
+		if err != nil {
+			return err
+		}
+		maps.Copy(nearby, all)
+	}
+	maps.DeleteFunc(nearby, func(_ string, d *difference) bool {
+		return d.earlier == nil || d.latest != nil && d.latest.Created <= o.Revision
+	})
+	comesOrGoes := func(c *decide.Change) bool { return c.Then.Version == nil || c.Now.Version == nil }
+	var kinds []string
+	if len(o.Targets)+len(o.Labels) > 0 {
+		kinds = []string{"Namespace"} // it may have been protected
+	} else if !o.AllNamespaces && o.selects(func(c *decide.Change) bool { return c.IsWorkload() && comesOrGoes(c) }) {
+		kinds = decide.InstalledKinds
+	}
+	if kinds != nil {
+		all, err := o.compare(ctx, o.where(func(e *objects.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) }))
+		if err != nil {
+			return err
+		}
+		maps.Copy(nearby, all)
+	}
+	for key, d := range nearby {
+		if o.changes[key] == nil {
+			o.add(o.decode(d), false)
+		}
+	}
+	return nil
+}

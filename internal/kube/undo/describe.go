@@ -2,16 +2,13 @@ package undo
 
 import (
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -22,6 +19,21 @@ const (
 	maxValue = 60
 )
 
+// Diff returns what a step changes in its object, masked and safe to print.
+func (p *Plan) Diff(s *decide.Step) []string {
+	if s.Action != decide.Revert {
+		return nil
+	}
+	current := s.Now.Fields
+	if served := p.served[s]; served != nil {
+		current = served
+	}
+	if decide.Same(current, s.Target) {
+		return []string{"metadata.managedFields"}
+	}
+	return describe(p.masker.Differences(s.Key, current, s.Target))
+}
+
 // describe returns a short diff of masked fields.
 func describe(fields []change.Field) (lines []string) {
 	for _, f := range fields {
@@ -31,7 +43,7 @@ func describe(fields []change.Field) (lines []string) {
 		case strings.Contains(before, "\n") && strings.Contains(after, "\n"):
 			lines = append(append(lines, f.Path+":"), changedLines(before, after)...)
 		default:
-			before, after = excerpts(valueText(f.Before), valueText(f.After))
+			before, after = excerpts(decide.ValueText(f.Before), decide.ValueText(f.After))
 			lines = append(lines, f.Path+": "+before+" → "+after)
 		}
 	}
@@ -42,14 +54,6 @@ func describe(fields []change.Field) (lines []string) {
 		lines[i] = printable.Line(line)
 	}
 	return lines
-}
-
-func valueText(value any) string {
-	if value == nil {
-		return "none"
-	}
-	text, _ := client.Marshal(value) // it was decoded from JSON or protobuf
-	return string(text)
 }
 
 // excerpts shortens two texts to the part where they begin to differ.
@@ -80,45 +84,4 @@ func changedLines(before, after string) (lines []string) {
 		}
 	}
 	return lines
-}
-
-// certificate matches the start of a certificate in PEM, plain or in base64.
-var certificate = regexp.MustCompile(`-----BEGIN CERT|LS0tLS1CRUdJTiBDRVJU`)
-
-// credentialNotes warns if going from now to target brings back a credential. now is nil for a deleted object.
-func credentialNotes(now, target map[string]any) []string {
-	secret := object.Object{Fields: target}.IsSecret() && target["type"] != "helm.sh/release.v1"
-	for _, f := range change.Compare(now, target) {
-		if certificate.MatchString(valueText(f.After)) {
-			return []string{"brings back an earlier certificate, which may have been rotated, revoked or have expired"}
-		}
-	}
-	for name, value := range nested.Map(target, "data") {
-		if secret && !same(value, nested.Map(now, "data")[name]) {
-			return []string{"brings back earlier credentials, which may have been rotated or revoked"}
-		}
-	}
-	return nil
-}
-
-// gitOps has the labels, annotations and field managers of the programs that enforce a repository.
-var gitOps = []struct {
-	name  string
-	marks []string
-}{
-	{"Argo CD", []string{"argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance", "argocd-controller"}},
-	{"Flux", []string{"kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name", "kustomize-controller", "helm-controller"}},
-}
-
-func gitOpsNotes(fields map[string]any) (notes []string) {
-	marked := func(mark string) bool {
-		return nested.String(fields, "metadata", "labels", mark) != "" || nested.String(fields, "metadata", "annotations", mark) != "" ||
-			slices.Contains(objects.Managers(fields), mark)
-	}
-	for _, program := range gitOps {
-		if slices.ContainsFunc(program.marks, marked) {
-			notes = append(notes, program.name+" manages it, and will change it back unless you suspend the sync or revert the commit")
-		}
-	}
-	return notes
 }

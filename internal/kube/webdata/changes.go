@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -113,7 +114,7 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 	if err != nil {
 		return w
 	}
-	if created := parseStamp(nested.String(now.Fields, "metadata", "creationTimestamp")); !created.IsZero() {
+	if created := objects.ParseTime(nested.String(now.Fields, "metadata", "creationTimestamp")); !created.IsZero() {
 		w.Created = created
 	}
 	w.DeletionBegan = change.DeletionBegan(now.Fields)
@@ -128,12 +129,6 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 	return w
 }
 
-// parseStamp is the inverse of FormatTime. It returns zero for any other text.
-func parseStamp(text string) time.Time {
-	at, _ := time.Parse(time.RFC3339, text)
-	return at
-}
-
 // changeOf describes a version as keelson log does.
 func changeOf(o *objects.Store, e *objects.Entry) web.Change {
 	c := web.Change{Write: classify(o, e)}
@@ -141,17 +136,17 @@ func changeOf(o *objects.Store, e *objects.Entry) web.Change {
 	if !c.StatusOnly {
 		line.DropStatus()
 	}
-	c.At, c.After, c.Until = parseStamp(line.Time), parseStamp(line.After), parseStamp(line.Until)
+	c.At, c.After, c.Until = objects.ParseTime(line.Time), objects.ParseTime(line.After), objects.ParseTime(line.Until)
 	c.By, c.Text = strings.Join(line.By, ", "), line.Describe(3)
 	return c
 }
 
 // Activities returns the lines of keelson log --summary.
-func Activities(ctx context.Context, o *objects.Store, s past.Selection, by objects.Writers) (found []web.Activity, err error) {
+func Activities(ctx context.Context, o *objects.Store, s past.Selection, by writers.Names) (found []web.Activity, err error) {
 	all, _, err := o.Summarize(ctx, s, true, by)
 	for _, a := range all {
 		c := web.Change{Write: writeOf(o, o.ParseKey(&past.Version{Key: []byte(a.Key), Revision: a.Revision, Unseen: a.Since}))}
-		c.At, c.After, c.Until = parseStamp(a.Time), parseStamp(a.After), parseStamp(a.Until)
+		c.At, c.After, c.Until = objects.ParseTime(a.Time), objects.ParseTime(a.After), objects.ParseTime(a.Until)
 		c.By, c.Text, c.Routine = strings.Join(a.By, ", "), a.Describe(3), a.Routine
 		found = append(found, web.Activity{Change: c, Times: a.Times})
 	}

@@ -42,6 +42,7 @@ func Main(m *testing.M) {
 		_ = os.Unsetenv(beCommand)
 		os.Exit(cmd.Execute(os.Args[1:]))
 	}
+	_ = os.Setenv("TZ", "UTC") // commands print local times
 	os.Exit(m.Run())
 }
 

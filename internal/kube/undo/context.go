@@ -1,0 +1,106 @@
+package undo
+
+import (
+	"context"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// each calls fn with the selected objects at a revision, without their values and field managers.
+func (o *observer) each(ctx context.Context, s past.Selection, revision int64, fn func(*decide.Live)) error {
+	short := *o.Store
+	short.SkipManaged, s.Thinned = true, true
+	return o.Live(ctx, s, revision, func(v *past.Version) error {
+		fields := short.Peek(v).Object.Fields
+		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
+		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})
+		return nil
+	})
+}
+
+func (o *observer) addLive(live *decide.Live) { o.cluster.Live = append(o.cluster.Live, live) }
+
+// readLive reads the unchanged objects that decisions refer to.
+func (o *observer) readLive(ctx context.Context) error {
+	wanted := map[string]bool{"namespaces": true, "horizontalpodautoscalers.autoscaling": true}
+	definitions, releases := make(map[string]bool), make(map[decide.Release]bool)
+	for _, c := range o.changes {
+		if c.Routine || len(c.Edits) == 0 {
+			continue
+		}
+		if c.Is("PersistentVolumeClaim") || c.Now.Terminating() || c.MayStartProgram() {
+			wanted["persistentvolumes"] = true
+		}
+		if decide.SyncOf(c.Newest()).Resource != "" {
+			for _, name := range decide.SyncResources {
+				wanted[name] = true
+			}
+		}
+		if c.Moved() {
+			definitions[c.Resource.Name+"."+c.Resource.Group] = true
+		}
+		releases[decide.ReleaseOf(c.Newest())] = true
+	}
+	delete(releases, decide.Release{})
+	return o.each(ctx, o.where(func(e *objects.Entry) bool {
+		record := (&decide.Object{Namespace: e.Namespace, Name: e.Name}).Record()
+		return wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
+	}), 0, o.addLive)
+}
+
+// readWaiting reads the objects that wait on finalizers, and who may remove those.
+func (o *observer) readWaiting(ctx context.Context) error {
+	if !o.selects(func(c *decide.Change) bool { return c.MayStartProgram() || c.Now.Terminating() }) {
+		return nil
+	}
+	candidates := o.where(func(e *objects.Entry) bool {
+		c := o.changes[e.Key]
+		return writers.IsCustom(e.Resource) || c != nil && c.Now.Terminating()
+	})
+	err := o.Live(ctx, candidates, 0, func(v *past.Version) error {
+		if meta := kubemeta.Read(v.Value); meta.Intent != 0 && !meta.Deleting { // spares decoding them all
+			return nil
+		}
+		state := o.stateOf(retain(v))
+		if live := (&decide.Live{Object: o.objectOf(v.Key, state.Fields), State: state}); len(live.PendingFinalizers()) > 0 {
+			o.cluster.Waiting = append(o.cluster.Waiting, live)
+		}
+		return nil
+	})
+	if err != nil || len(o.cluster.Waiting) == 0 {
+		return err
+	}
+	rights := o.where(func(e *objects.Entry) bool { return e.Resource.Group == "rbac.authorization.k8s.io" })
+	add := func(live *decide.Live) { o.cluster.Rights = append(o.cluster.Rights, live) }
+	if err := o.each(ctx, rights, o.Revision, add); err != nil {
+		return err
+	}
+	return o.each(ctx, rights, 0, add)
+}
+
+// readGraph reads the namespaces in which owners or dependents matter.
+func (o *observer) readGraph(ctx context.Context) error {
+	namespaces := make(map[string]bool)
+	for _, c := range o.changes {
+		switch {
+		case c.Routine, !c.Selected, len(c.Edits) == 0 && !c.Differs():
+		case c.Missing() && nested.List(c.Then.Fields, "metadata", "ownerReferences") != nil:
+			namespaces[""] = true // the owner may be cluster-scoped
+		case c.Now.Version == nil:
+		case c.Now.Created > o.Revision, c.Now.Terminating(), writers.IsCustom(c.Resource):
+			namespaces[c.Namespace] = true
+		}
+	}
+	for _, live := range o.cluster.Waiting {
+		namespaces[live.Namespace] = true
+	}
+	if len(namespaces) == 0 {
+		return nil
+	}
+	return o.each(ctx, o.where(func(e *objects.Entry) bool { return namespaces[""] || namespaces[e.Namespace] }), 0, o.cluster.Graph.Add)
+}

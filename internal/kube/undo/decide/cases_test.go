@@ -1,0 +1,146 @@
+package decide_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undo"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/past/change"
+)
+
+// TestCases plays the cases in testdata/Cases. To add one, write its lines and run make transcripts,
+// which fills in the indented plans. The lines are:
+//
+//	# TEXT                       begin a case, with an empty store
+//	MANAGER OBJECT[,…] [YAML]    merge fields into objects; see history.write
+//	delete OBJECT[,…]
+//	terminate OBJECT[,…]         begin a deletion
+//	encrypt OBJECT PROVIDER      make the newest version unreadable
+//	thin OBJECT                  likewise, as a full history does
+//	moment                       the revision to go back to
+//	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, exclude and include
+//	who                          list the verdicts of the last plan
+//	? MESSAGE                    ask the last plan about a refusal of the API server
+//
+// An OBJECT is TYPE/NAME in the namespace shop, or TYPE/NAME@NAMESPACE.
+func TestCases(t *testing.T) {
+	files, err := os.ReadDir("testdata/Cases")
+	testaid.Must(t, err)
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(file.Name(), ".txt"), func(t *testing.T) {
+			script, err := os.ReadFile("testdata/Cases/" + file.Name())
+			testaid.Must(t, err)
+			testaid.Transcript(t, play(t, string(script)))
+		})
+	}
+}
+
+func play(t *testing.T, script string) string {
+	var out strings.Builder
+	var h *history
+	var plan *undo.Plan
+	for line := range strings.Lines(script) {
+		if line[0] == ' ' {
+			continue
+		}
+		out.WriteString(line)
+		var results []string
+		switch verb, args, _ := strings.Cut(strings.TrimSpace(line), " "); verb {
+		case "":
+		case "#":
+			h = newHistory(t)
+		case "$":
+			var err error
+			if plan, err = h.plan(args); err != nil {
+				results = []string{"error: " + err.Error()}
+			} else {
+				results = describe(plan)
+			}
+		case "who":
+			for _, v := range plan.Writers {
+				results = append(results, strings.TrimSpace(fmt.Sprintf("%q %s %s", v.Writer, []string{"person", "doubtful", "controller"}[v.Role()], v.Where)))
+			}
+		case "?":
+			for _, gate := range plan.GatesOf(errors.New(args)) {
+				results = append(results, fmt.Sprintf("wait for %s, with %d steps to start it", gate.Title, len(gate.Backend)))
+			}
+			plan.Advice = nil
+			plan.AdviseOn(errors.New(args))
+			results = append(results, adviceOf(plan)...)
+		default:
+			h.do(verb, args)
+		}
+		for _, result := range results {
+			out.WriteString("    " + strings.ReplaceAll(result, " -n shop", "") + "\n")
+		}
+	}
+	return out.String()
+}
+
+func (h *history) plan(args string) (*undo.Plan, error) {
+	store := &objects.Store{Reader: h, Prefix: "/", Options: objects.Options{Namespace: "shop", AllNamespaces: true, ShowSecrets: true}}
+	r := undo.Request{Revision: h.moment}
+	for arg := range strings.FieldsSeq(args) {
+		switch flag, value, _ := strings.Cut(arg, "="); flag {
+		case "n":
+			store.Namespace, store.AllNamespaces = value, false
+		case "by":
+			r.By = append(r.By, value)
+		case "exclude":
+			r.Exclude = append(r.Exclude, value)
+		case "include":
+			r.Include = append(r.Include, decide.Reason(value))
+		default:
+			r.Targets = append(r.Targets, objects.KeyTarget(h.object(arg).key))
+		}
+	}
+	return undo.New(h.t.Context(), store, r)
+}
+
+func describe(p *undo.Plan) (lines []string) {
+	for _, s := range p.Steps {
+		details := slices.Concat([]string{fmt.Sprint(s.Action, " ", s.Title, " ", s.Cause.By)}, p.Diff(s), s.Notes)
+		if s.Action == decide.Recreate && s.Target != nil {
+			for _, f := range change.Compare(s.Then.Fields, s.Target) {
+				details = append(details, "with "+f.Path+": "+decide.ValueText(f.After))
+			}
+		}
+		if s.First {
+			details[0] = "first " + details[0]
+		}
+		lines = append(lines, strings.Join(details, "; "))
+	}
+	for _, r := range p.Left {
+		lines = append(lines, strings.TrimSpace(fmt.Sprintf("left (%s) %s %s %v %s", r.Reason, r.Title, r.Cause.Event, r.Cause.By, r.Text)))
+	}
+	for _, problem := range p.Problems {
+		lines = append(lines, "problem "+problem.Title+": "+problem.Text)
+		if problem.Rewritten {
+			lines[len(lines)-1] += "; ask the API server"
+		}
+	}
+	if p.Settled() {
+		lines = append(lines, "nothing to undo")
+	}
+	return slices.Concat(lines, p.Warnings, adviceOf(p))
+}
+
+func adviceOf(p *undo.Plan) (lines []string) {
+	for _, a := range p.Advice {
+		for _, c := range slices.Concat(a.Commands, a.Finally, a.Afterwards) {
+			if c.Kubectl != nil {
+				lines = append(lines, "next: kubectl "+strings.Join(c.Kubectl, " "))
+			} else {
+				lines = append(lines, fmt.Sprintf("next: undo %v n=%s include=%s", c.Objects, c.Namespace, c.Include))
+			}
+		}
+	}
+	return lines
+}

@@ -1,0 +1,138 @@
+package decide
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/change"
+)
+
+const (
+	reclaimPolicy   = "persistentVolumeReclaimPolicy"
+	retentionPolicy = "persistentVolumeClaimRetentionPolicy"
+)
+
+// holdsData reports whether deleting an object of the resource destroys more than the history can restore.
+func holdsData(r object.Resource) bool {
+	snapshot := strings.HasSuffix(r.Group, "snapshot.storage.k8s.io") && !strings.HasSuffix(r.Name, "classes")
+	return snapshot || slices.Contains([]string{"PersistentVolumeClaim", "PersistentVolume", "Namespace", "CustomResourceDefinition"}, r.Kind)
+}
+
+// loss says how deleting an object can destroy data, apart from its dependents; "" if it cannot.
+func loss(o *Object, fields map[string]any) string {
+	switch finalizers := nested.List(fields, "metadata", "finalizers"); {
+	case holdsData(o.Resource):
+		return "it may hold data"
+	case o.Is("Node"):
+		return "its pods would be deleted"
+	case o.Is("StatefulSet") && deletesClaims(fields, "whenDeleted"):
+		return "its retention policy deletes its claims"
+	case o.custom() && len(finalizers) > 0:
+		return "its finalizer " + nested.String(finalizers[0]) + " may destroy what it manages"
+	case nested.String(fields, "metadata", "annotations", "helm.sh/resource-policy") == "keep":
+		return "its chart asks to keep it"
+	}
+	return ""
+}
+
+func deletesClaims(set map[string]any, when string) bool {
+	return nested.String(set, "spec", retentionPolicy, when) == "Delete" && len(nested.List(set, "spec", "volumeClaimTemplates")) > 0
+}
+
+// Loss says why a step must not delete the current object after all; "" if it may.
+func (it *item) Loss(current map[string]any) string {
+	if it.request.includes(Data) {
+		return ""
+	}
+	return loss(&it.Object, current)
+}
+
+// lossByDeletion is loss with the object's dependents, which may also be older objects that it has adopted.
+func (d *decider) lossByDeletion(it *item) string {
+	if why := loss(&it.Object, it.Now.Fields); why != "" {
+		return why
+	}
+	if n := d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.precious || n.created <= d.Revision }); n != nil {
+		return "it owns " + n.Title
+	}
+	if d.Graph.unreadable != "" {
+		return "it may own " + d.Graph.unreadable + ", which cannot be read"
+	}
+	return ""
+}
+
+// gainedClaim returns a new object with data that the controller of a reverted custom resource could delete, or nil.
+func (d *decider) gainedClaim(it *item) *node {
+	if !it.custom() || d.includes(Data) {
+		return nil
+	}
+	return d.Graph.dependent(it.Now.Fields, func(n *node) bool { return holdsData(n.Resource) && !n.turnover && n.created > d.Revision })
+}
+
+// keepDependencies spares what the objects that stay for their data still need, such as a database's password.
+func (d *decider) keepDependencies() {
+	d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(s *Step) bool {
+		i := slices.IndexFunc(d.kept, func(kept *item) bool { return s.Action == Delete && kept.mayNeed(&s.Object) })
+		if i >= 0 {
+			s.step = nil
+			d.leave(Data, s.item, "not deleted: "+d.kept[i].Title+" stays, and may need it")
+		}
+		return i >= 0
+	})
+}
+
+func (it *item) mayNeed(other *Object) bool {
+	spec := it.Now.Fields["spec"]
+	if it.Namespace != other.Namespace && it.Namespace != "" && other.Namespace != "" || spec == nil {
+		return false
+	}
+	switch other.Resource.Kind {
+	case "NetworkPolicy":
+		return it.Namespace != "" && !holdsData(it.Resource)
+	case "Secret", "ConfigMap", "ServiceAccount", "Service", "StorageClass", "PriorityClass":
+		return !it.Is("CustomResourceDefinition") && strings.Contains(ValueText(spec), ":"+ValueText(other.Name))
+	}
+	return false
+}
+
+// protectData keeps the fields whose earlier values could destroy data.
+func (r *reversion) protectData(o *Object) {
+	keep := func(path ...string) { r.keep(Data, path...) }
+	keepPolicy := func(path ...string) {
+		if policy := nested.String(r.now, path...); policy == "Retain" || policy == "Orphan" {
+			keep(path...)
+		}
+	}
+	if o.custom() {
+		keepPolicy("spec", "deletionPolicy")
+	}
+	switch o.Resource.Kind {
+	case "PersistentVolume":
+		keep("spec", "claimRef")
+		keep("spec", "capacity")
+		keepPolicy("spec", reclaimPolicy)
+	case "PersistentVolumeClaim":
+		keep("spec", "resources")
+	case "StatefulSet":
+		keep("spec", "volumeClaimTemplates")
+		keepPolicy("spec", retentionPolicy, "whenDeleted")
+		keepPolicy("spec", retentionPolicy, "whenScaled")
+		if !deletesClaims(r.target, "whenScaled") {
+			break
+		}
+		keep("spec", "ordinals")
+		if nested.Get[int64](r.target, "spec", "replicas") < nested.Get[int64](r.now, "spec", "replicas") {
+			keep("spec", "replicas")
+		}
+	case "CustomResourceDefinition": // the API server prunes the fields that a schema lacks
+		removes := func(f change.Field) bool {
+			return strings.HasPrefix(f.Path, "spec.versions") && (f.After == nil || f.After == false)
+		}
+		if slices.ContainsFunc(change.Compare(r.now, r.target), removes) {
+			r.target = r.now // its labels and annotations describe the schema
+			r.kept = append(r.kept, kept{Data, "all its changes, because its resources could lose fields"})
+		}
+	}
+}

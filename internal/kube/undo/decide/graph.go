@@ -1,0 +1,87 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+)
+
+// Graph has the references among the current objects, without their fields. Its zero value is empty.
+type Graph struct {
+	byUID      map[string]*node
+	dependents map[string][]*node    // by the UID of their owner
+	mounts     map[[2]string][]*node // the pods that use a claim, by its namespace and name
+	unreadable string                // an object that may hold data, and whose owners are unknown
+}
+
+type node struct {
+	Object
+	uid, owner string
+	created    int64
+	precious   bool   // see loss
+	spared     bool   // the user has excluded or protected it
+	turnover   bool   // only set for a dependent
+	volume     string // of a claim
+	replicas   int64  // of a StatefulSet that can be scaled to zero and back without a loss
+}
+
+// Add adds a current object.
+func (g *Graph) Add(o *Live) {
+	if g.byUID == nil {
+		g.byUID, g.dependents, g.mounts = make(map[string]*node), make(map[string][]*node), make(map[[2]string][]*node)
+	}
+	if o.Fields == nil {
+		if holdsData(o.Resource) || o.custom() {
+			g.unreadable = o.Title
+		}
+		return
+	}
+	protected, _ := protection(o.Fields)
+	n := &node{Object: o.Object, uid: uidOf(o.Fields), created: o.Created, precious: loss(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
+	g.byUID[n.uid] = n
+	for _, ref := range ownersOf(o.Fields) {
+		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)
+		g.dependents[n.owner] = append(g.dependents[n.owner], n)
+	}
+	switch o.Resource.Kind {
+	case "PersistentVolumeClaim":
+		n.volume = volumeOf(o.Fields)
+	case "StatefulSet":
+		if n.owner == "" && !deletesClaims(o.Fields, "whenScaled") {
+			n.replicas = nested.Get[int64](o.Fields, "spec", "replicas")
+		}
+	case "Pod":
+		for _, volume := range nested.List(o.Fields, "spec", "volumes") {
+			claim := [2]string{o.Namespace, nested.String(volume, "persistentVolumeClaim", "claimName")}
+			g.mounts[claim] = append(g.mounts[claim], n)
+		}
+	}
+}
+
+func (g *Graph) podsOf(claim *Object) []*node {
+	return g.mounts[[2]string{claim.Namespace, claim.Name}]
+}
+
+// below returns the objects that the garbage collector may delete with an owner.
+func (g *Graph) below(owner map[string]any) (all []*node) {
+	seen := make(map[*node]bool) // references can form a cycle
+	for queue := slices.Clone(g.dependents[uidOf(owner)]); len(queue) > 0; queue = queue[1:] {
+		if n := queue[0]; !seen[n] {
+			seen[n] = true
+			all = append(all, n)
+			queue = append(queue, g.dependents[n.uid]...)
+		}
+	}
+	return all
+}
+
+// dependent returns a matching one of those, or nil. It ignores what Kubernetes replaces routinely, unless that holds data.
+func (g *Graph) dependent(owner map[string]any, matches func(*node) bool) *node {
+	for _, n := range g.below(owner) {
+		if (n.precious || !n.turnover) && matches(n) {
+			return n
+		}
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+)
+
+// planRecreation handles the deleted objects.
+func (d *decider) planRecreation() {
+	chosen := d.chooseDeleted()
+	for _, it := range d.items {
+		switch {
+		case chosen[it]:
+			d.recreate(it)
+		case !it.Selected, it.Routine, it.Now.exists(), !it.Then.exists():
+		case it.skip != "":
+			d.leave(it.skip, it, "")
+		default:
+			d.leave(d.reasonToStayDeleted(it), it, "")
+		}
+	}
+}
+
+func (d *decider) recreate(it *item) {
+	switch {
+	case it.Now.exists():
+		d.plan.Steps = append(d.plan.Steps, &Step{item: it, Action: Complete, Target: it.restored()})
+	case it.Routine: // package undelete drops it, unless an unfinished rollout needs it
+		if it.err() == nil && !it.runsOnce() {
+			d.add(Recreate, it, nil)
+		}
+	case it.err() != nil:
+		d.decideUnknown(it)
+		if it.refused {
+			d.plan.Missing = append(d.plan.Missing, &it.Change)
+		}
+	case it.obstacle != "":
+		d.refuse(it, it.obstacle)
+	case it.runsOnce() && !d.includes(Jobs):
+		d.leave(Jobs, it, "")
+	case it.Is("PersistentVolume") && !retained(it.last().Fields) && !d.includes(Data):
+		d.leave(Data, it, "not recreated: its reclaim policy has erased it, or could do so")
+	default:
+		d.add(Recreate, it, it.restored(), credentialNotes(nil, it.Then.Fields)...)
+	}
+}
+
+// deletion returns the edit that began the deletion of the earlier object; zero if there is none.
+func (c *Change) deletion() Edit {
+	for _, e := range c.Edits {
+		if e.Event == writers.Deleted {
+			return e
+		}
+	}
+	return Edit{}
+}
+
+// last returns the earlier object as it was just before its deletion, as far as that is known.
+func (c *Change) last() State {
+	if last := c.deletion().Before; last.Err == nil && last.Fields["apiVersion"] == c.Then.Fields["apiVersion"] {
+		return last
+	}
+	return c.Then
+}
+
+// restored returns the object to recreate, or nil if that is the earlier one. It has what controllers
+// wrote until its deletion: a lock must not return with an earlier holder.
+func (it *item) restored() map[string]any {
+	last := it.last().Fields
+	if it.request.includes(Controlled) {
+		return nil
+	}
+	target := it.revert(last).target
+	if !it.custom() && Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
+		return nil
+	}
+	nested.Map(target, "metadata")["managedFields"] = it.Managers(last)
+	return Keep(target, it.Then.Fields, []Path{{"metadata", "ownerReferences"}})
+}
+
+// reasonToStayDeleted is empty if an object returns even though none of its owners does.
+func (d *decider) reasonToStayDeleted(it *item) Reason {
+	owners := ownersOf(it.Then.Fields)
+	if reason := it.reasonToLeave(writers.Deleted, nil); reason != "" || len(owners) == 0 || d.includes(Controlled) {
+		return reason
+	}
+	if slices.ContainsFunc(owners, func(ref any) bool { return d.Graph.byUID[nested.String(ref, "uid")] != nil }) {
+		return ""
+	}
+	return Controlled
+}
+
+// chooseDeleted returns the missing objects that no controller replaces, and those that were deleted with them.
+func (d *decider) chooseDeleted() map[*item]bool {
+	chosen, parents := make(map[*item]bool), make(map[string]*item)
+	choose := func(it *item) {
+		chosen[it] = true
+		if it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
+			parents[uidOf(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
+		}
+	}
+	candidates := slices.DeleteFunc(slices.Clone(d.items), func(it *item) bool {
+		return !it.Missing() || it.spared() || it.reasonToLeave(writers.Deleted, nil) == Excluded
+	})
+	for _, it := range candidates {
+		if it.wanted() && d.reasonToStayDeleted(it) == "" {
+			choose(it)
+		}
+	}
+	for before := 0; before < len(chosen); {
+		before = len(chosen)
+		for _, it := range candidates {
+			if it.wentWith(parents) {
+				choose(it)
+			}
+		}
+	}
+	return chosen
+}
+
+// wentWith reports whether an object was deleted with its owner, or if it has none, with its
+// namespace or definition. parents has the returning objects, by UID and as KIND/NAME.
+func (it *item) wentWith(parents map[string]*item) bool {
+	if it.Is("Secret") && it.err() != nil { // its owners are unknown
+		return true
+	}
+	var owners []*item
+	for _, ref := range ownersOf(it.Then.Fields) {
+		owners = append(owners, parents[nested.String(ref, "uid")])
+	}
+	if len(owners) > 0 && !slices.ContainsFunc(owners, func(owner *item) bool { return owner != nil }) {
+		return false
+	}
+	// What a controller had already removed, such as a failed replica, stays deleted.
+	controlled := it.reasonToLeave(writers.Deleted, nil) == Controlled && (it.custom() || len(owners) == 0)
+	all := append(owners, parents["Namespace/"+it.Namespace], parents["CustomResourceDefinition/"+it.resourceName()])
+	return slices.ContainsFunc(all, func(parent *item) bool {
+		return parent != nil && (!controlled || parent.deletion().Revision <= it.deletion().Revision)
+	})
+}

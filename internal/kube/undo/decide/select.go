@@ -1,0 +1,200 @@
+package decide
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/change"
+)
+
+// ProtectAnnotation protects an object or a namespace from undo, unless its value is false.
+const ProtectAnnotation = "keelson.io/protect-from-undo"
+
+var errGap = errors.New("some of its changes are missing from the history, so their writers are unknown")
+
+// item is a change, with what has been decided about it so far. Its Then is the state to go back to.
+type item struct {
+	Change
+	request  *Request
+	evidence *writers.Evidence
+	subject  *writers.Subject
+
+	skip     Reason  // why the user does not want it
+	obstacle string  // why it must not have a step
+	heldFor  []*Live // the objects whose finalizers are that obstacle
+	assumed  bool    // Then was unreadable, and is a later version that no recorded writer has changed
+	scaling  scaling
+
+	// Converts means that its two API versions may have different fields, so it must be read and written in the earlier one.
+	Converts bool
+
+	step    *Step
+	left    Reason
+	refused bool
+}
+
+func (d *decider) newItem(c *Change) *item {
+	it := &item{Change: *c, request: d.Request, evidence: d.Evidence, subject: c.Subject()}
+	it.skipRewrites()
+	switch {
+	case d.protected(c):
+		it.skip = Protected
+	case c.Excluded, d.NotBy.Match() && slices.ContainsFunc(c.Edits, func(e Edit) bool { return len(e.By) == 0 }):
+		it.skip = Excluded
+	case len(d.By) > 0:
+		it.attribute()
+	}
+	if it.Then.Terminating() { // its deletion was already decided
+		it.Then = State{}
+	}
+	return it
+}
+
+// wanted reports whether the request covers the change.
+func (it *item) wanted() bool { return it.Selected && it.skip == "" && !it.Routine }
+
+func (d *decider) selects(key string) bool {
+	return slices.ContainsFunc(d.items, func(it *item) bool { return it.Key == key && it.Selected })
+}
+
+// spared reports whether the user has asked to leave the object alone, whatever happens to others.
+func (it *item) spared() bool { return it.skip == Protected || it.skip == Excluded }
+
+// protection reads the newest version that has the annotation, since the incident may have removed it.
+func protection(versions ...map[string]any) (protected, set bool) {
+	for _, fields := range versions {
+		if value := nested.Get[any](fields, "metadata", "annotations", ProtectAnnotation); value != nil {
+			return value != "false", true
+		}
+	}
+	return false, false
+}
+
+func (d *decider) protected(c *Change) bool {
+	if protected, set := protection(c.Now.Fields, c.last().Fields, c.Then.Fields); set {
+		return protected
+	}
+	return d.namespaces[c.Namespace]
+}
+
+func (d *decider) findProtectedNamespaces() {
+	for _, o := range d.Live {
+		if o.Is("Namespace") {
+			d.namespaces[o.Name], _ = protection(o.Fields)
+		}
+	}
+	for _, c := range d.Changes {
+		if c.Is("Namespace") {
+			d.namespaces[c.Name] = d.protected(c)
+		}
+	}
+}
+
+// Untouched reports whether an object's managedFields show that nobody has set a field after a time.
+func Untouched(fields map[string]any, since time.Time) bool {
+	last := change.Last(fields).At
+	return !last.IsZero() && !last.After(since)
+}
+
+// skipRewrites replaces a version whose encryption key is gone with its copy under the next key.
+func (it *item) skipRewrites() {
+	if !errors.Is(it.Then.Err, object.ErrEncrypted) {
+		return
+	}
+	for i, e := range it.Edits {
+		if e.Event != writers.Changed {
+			return
+		}
+		if Untouched(e.After.Fields, it.request.Time) {
+			it.Then, it.Edits, it.assumed = e.After, it.Edits[i+1:], true
+			return
+		}
+	}
+}
+
+// attribute starts the change just before the first edit of a requested writer.
+func (it *item) attribute() {
+	if it.err() != nil {
+		return
+	}
+	if it.Differs() && slices.ContainsFunc(it.Edits, func(e Edit) bool { return e.Gap }) {
+		it.Then.Err = errGap
+		return
+	}
+	it.skip = OtherWriters
+	var intact State // before a deletion
+	for i, e := range it.Edits {
+		switch by := it.writersOf(e); {
+		case e.Gap:
+		case it.request.By.Match(by...):
+			it.skip, it.Then, it.Edits = "", e.Before, it.Edits[i:]
+			if e.Event == writers.Created { // a replacement, as by kubectl replace --force or a hook of Helm
+				it.Then = intact
+			}
+			it.findConflict()
+			return
+		case len(by) == 0:
+			it.skip = Unattributed
+			if !e.Before.Terminating() {
+				intact = e.Before
+			}
+		}
+	}
+}
+
+func (it *item) findConflict() {
+	for _, e := range it.Edits {
+		if by := it.writersOf(e); !it.request.By.Match(by...) && it.reasonToLeave(e.Event, by) == "" {
+			it.obstacle = fmt.Sprintf("conflict with a later change by %s at revision %d (%s)", writers.Text(by), e.Revision, e.Text)
+			return
+		}
+	}
+}
+
+func (it *item) writersOf(e Edit) []string {
+	if len(e.By) == 0 && e.Event != writers.Deleted && it.Record() != (Release{}) {
+		return []string{"helm"}
+	}
+	return e.By
+}
+
+// creators returns the writers of the current object's creation, if they say who is in charge of it.
+func (it *item) creators() (by []string) {
+	for _, e := range it.Edits {
+		if e.Event == writers.Created {
+			by = e.By
+		}
+	}
+	if slices.Contains(by, restore.FieldManager) { // it restores the objects of controllers too
+		return nil
+	}
+	return by
+}
+
+// writerReasons are the results of reasonToLeave.
+var writerReasons = []Reason{Excluded, Controlled, Doubtful}
+
+// reasonToLeave says why an event stays because of who has caused it; "" if it goes back.
+func (it *item) reasonToLeave(event writers.Event, by []string) Reason {
+	v, q := it.evidence.Judge(it.subject, event, by), it.request
+	if len(by) == 0 {
+		by = it.subject.Managers
+	}
+	switch {
+	case len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !q.NotBy.Match(name) }), q.NotBy.Match(v.Writer):
+		return Excluded
+	case v.Role() == writers.Person, q.includes(Controlled), q.By.Match(v.Writer):
+		return ""
+	case v.Role() == writers.Controller:
+		return Controlled
+	case q.includes(Doubtful):
+		return ""
+	}
+	return Doubtful
+}

@@ -1,0 +1,134 @@
+package undo
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// maxRanges is how many keys a query names. Beyond that, listing all keys costs less.
+const maxRanges = 500
+
+// readEdits reads who has changed each object, and when.
+func (o *observer) readEdits(ctx context.Context) error {
+	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision}, make(map[string]*decide.Change)
+	if len(o.By) > 0 { // any edit may be the one to go back to
+		s.Pick = past.PickEdits
+	}
+	for key, c := range o.changes {
+		if !c.Routine && (len(o.By) > 0 || c.Differs() || c.Replaced()) {
+			wanted[key], s.Ranges = c, append(s.Ranges, past.Key(key))
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	if len(wanted) > maxRanges {
+		s.Ranges, s.Match = []past.Range{past.Prefix(o.Prefix)}, func(key []byte) bool { return wanted[string(key)] != nil }
+	}
+	managers := o.NewManagerHistory()
+	err := o.Versions(ctx, s, func(v *past.Version) error {
+		c := wanted[string(v.Key)]
+		_, line := managers.Describe(v)
+		uncompared := c.Then.Err != nil && len(line.Fields) == 0 // the version before it may be unreadable
+		if max(v.Revision, v.ThinnedUntil) > o.Revision && (line.IsEdit() || uncompared) {
+			addEdit(c, v, line)
+		}
+		return nil
+	})
+	for _, c := range wanted {
+		o.decodeEdits(c)
+	}
+	return err
+}
+
+func addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
+	e := decide.Edit{
+		Event: line.Event(), By: line.By, Revision: v.Revision, Time: objects.ParseTime(line.Time), Text: line.Describe(3),
+		Gap: v.Thinned > 0 || v.Unseen != 0,
+	}
+	if len(v.Value) > 0 {
+		e.After.Version = retain(v)
+	}
+	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted) // it may be the first readable copy
+	if n := len(c.Edits); n > 0 && continues(c.Edits[n-1], e) && !rewrite {
+		c.Edits[n-1].After = e.After
+		return
+	}
+	if v.Before != nil {
+		e.Before.Version = &past.Version{Key: []byte(c.Key), Value: bytes.Clone(v.Before), Revision: v.Revision - 1, Created: cmp.Or(c.Then.Version, v).Created}
+	}
+	c.Edits = append(c.Edits, e)
+}
+
+// continues reports whether two edits can be one. A lock may have thousands.
+func continues(a, b decide.Edit) bool {
+	return a.Event == writers.Changed && b.Event == writers.Changed && a.Gap == b.Gap && slices.Equal(a.By, b.By)
+}
+
+// decodeEdits decodes each value once. Most are the earlier or the current one.
+func (o *observer) decodeEdits(c *decide.Change) {
+	previous := c.Then
+	decode := func(s *decide.State) {
+		if s.Version == nil {
+			return
+		}
+		if c.Now.Version != nil && bytes.Equal(s.Value, c.Now.Value) {
+			previous = c.Now
+		} else if previous.Version == nil || !bytes.Equal(s.Value, previous.Value) {
+			previous = o.stateOf(s.Version)
+		}
+		s.Fields, s.Err = previous.Fields, previous.Err
+	}
+	for i := range c.Edits {
+		decode(&c.Edits[i].Before)
+		decode(&c.Edits[i].After)
+	}
+}
+
+func (o *observer) readEvidence(ctx context.Context) error {
+	inquiry := o.NewInquiry()
+	o.cluster.Evidence = inquiry.Evidence
+	for _, c := range o.changes {
+		if c.Routine {
+			continue
+		}
+		subject := c.Subject()
+		inquiry.Ask(subject, writers.Created, nil) // for its managers
+		for _, e := range c.Edits {
+			inquiry.Ask(subject, e.Event, e.By)
+		}
+	}
+	return inquiry.Run(ctx)
+}
+
+// readTime dates the revision. The history lacks most revisions, which renew Leases. The second
+// before the first edit then serves, because the selected objects were the same.
+func (o *observer) readTime(ctx context.Context) error {
+	if !o.Time.IsZero() {
+		return nil
+	}
+	var first time.Time
+	for _, c := range o.changes {
+		if len(c.Edits) > 0 && !c.Edits[0].Time.IsZero() && (first.IsZero() || c.Edits[0].Time.Before(first)) {
+			first = c.Edits[0].Time
+			o.Time = first.Add(-time.Second)
+		}
+	}
+	s := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true, Revisions: []int64{o.Revision}}
+	return o.Versions(ctx, s, func(v *past.Version) error {
+		if v.Revision == o.Revision {
+			o.Time = cmp.Or(objects.ParseTime(o.LineOf(o.ParseKey(v)).Time), o.Time)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,124 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// pass sends the steps of a plan to the API server once.
+type pass struct {
+	*Plan
+	client    *client.Client
+	dryRun    bool
+	onlyFirst bool
+	done      map[*decide.Step]bool // by an earlier pass
+	waiter    *waiter               // nil before any gate has been opened
+	report    func(outcome)         // may be nil
+
+	api, trial *restore.API // trial is always a dry run
+
+	outcomes  []outcome
+	completed []*decide.Step // an earlier run had recreated their objects only in part
+	needless  []*decide.Step // their objects were only stored in another API version
+}
+
+// outcome says what has happened to a step.
+type outcome struct {
+	restore.Outcome
+	step *decide.Step
+	kept string // the fields that cannot go back; Err says why
+}
+
+// explain masks the values that a message of the API server may quote.
+func (o outcome) explain(text string) string {
+	if o.step.Is("Secret") {
+		for _, version := range []map[string]any{o.step.Then.Fields, o.step.Now.Fields, o.step.Target} {
+			text = objects.MaskQuoted(text, nested.Map(version, "data"))
+		}
+	}
+	return printable.Line(text)
+}
+
+func (r *pass) add(o outcome) {
+	r.outcomes = append(r.outcomes, o)
+	if r.report != nil {
+		r.report(o)
+	}
+}
+
+func (r *pass) run(ctx context.Context) error {
+	r.api, r.trial = restore.NewAPI(r.client, decide.FieldManager, r.dryRun), restore.NewAPI(r.client, decide.FieldManager, true)
+	if r.waiter != nil {
+		r.api.Await = func(err error) bool { return r.waiter.await(ctx, err, !r.onlyFirst) }
+	}
+	if err := r.each(ctx, func(phase decide.Phase) bool { return phase < decide.Recreating }); err != nil {
+		return err
+	}
+	if err := r.recreate(ctx); err != nil {
+		return err
+	}
+	return r.each(ctx, func(phase decide.Phase) bool { return phase > decide.Recreating })
+}
+
+// each takes the steps of some phases. It stops at a failure that the remaining ones would share.
+func (r *pass) each(ctx context.Context, due func(decide.Phase) bool) error {
+	for _, s := range r.Steps {
+		if !due(s.Phase()) || r.done[s] || r.onlyFirst && !s.First {
+			continue
+		}
+		o, take := outcome{Outcome: restore.Outcome{Title: s.Title}, step: s}, r.revert
+		if s.Action == decide.Delete {
+			take = r.delete
+		}
+		err := take(ctx, &o)
+		if err != nil {
+			o.Outcome = restore.Failure(s.Title, err)
+		}
+		o.Text = o.explain(o.Text)
+		r.add(o)
+		if err != nil && restore.Fatal(ctx, err) {
+			return err
+		}
+	}
+	return nil
+}
+
+var errCreated = errors.New("someone has created it since the plan was made")
+
+// recreate also repeats the objects of an earlier pass, which get their owners only now.
+func (r *pass) recreate(ctx context.Context) error {
+	if r.deleted == nil {
+		return nil
+	}
+	plan := r.deleted.Subset(func(title string) bool { return !r.onlyFirst || r.returning[title] == nil || r.returning[title].First })
+	report := func(o restore.Outcome) {
+		s := r.returning[o.Title]
+		switch {
+		case s == nil: // it is unreadable, and already a problem
+		case o.Result != restore.Failed && s.Action == decide.Complete && !slices.Contains(r.Steps, s):
+		case o.Result != restore.Exists:
+			r.add(outcome{Outcome: o, step: s})
+		case s.Action == decide.Recreate && !r.done[s]:
+			r.add(outcome{Outcome: restore.Failure(o.Title, errCreated), step: s})
+		}
+	}
+	_, err := plan.Apply(ctx, r.client, restore.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
+	for _, o := range plan.Objects {
+		s := r.returning[o.Title]
+		if o.Written && s != nil && s.Action == decide.Complete {
+			r.completed = append(r.completed, s)
+		}
+		for _, text := range o.Warnings {
+			report(restore.Outcome{Title: o.Title, Result: restore.Noted, Text: outcome{step: s}.explain("the API server says: " + text)})
+		}
+	}
+	return err
+}

@@ -1,0 +1,124 @@
+package writers
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// Subject has the facts about an object that a verdict needs.
+type Subject struct {
+	Key, Title string
+	Managers   []string // see the function Managers
+	Turnover   bool     // the result of IsTurnover, which is costly, and matters only for an event without a writer
+
+	custom, runtime, irreplaceable bool
+
+	owned         bool     // by a controller, a pod or a node
+	adopters      []string // they have given it an owner
+	statusWriters []string
+	deployers     []string // they have set one of the deployMarks
+}
+
+// deployMarks are the labels and annotations by which tools recognize their objects.
+var deployMarks = []string{
+	"kubectl.kubernetes.io/last-applied-configuration", "meta.helm.sh/release-name",
+	"argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance", "kustomize.toolkit.fluxcd.io/name", K0sStack,
+}
+
+// K0sStack is the label of the objects that k0s applies from its manifest directory.
+const K0sStack = "k0s.k0sproject.io/stack"
+
+// NewSubject describes an object by some of its versions, which may be nil.
+func NewSubject(key, title string, r object.Resource, versions ...map[string]any) *Subject {
+	s := &Subject{Key: key, Title: title, custom: IsCustom(r), runtime: isRuntime(r)}
+	s.irreplaceable = slices.Contains([]string{"Secret", "PersistentVolumeClaim", "PersistentVolume", "Namespace", "CustomResourceDefinition"}, r.Kind)
+	for _, fields := range versions {
+		s.Managers = append(s.Managers, Managers(fields)...)
+		s.owned = s.owned || IsOwned(fields)
+		for _, entry := range Entries(fields) {
+			s.addManager(entry)
+		}
+	}
+	return s
+}
+
+func (s *Subject) addManager(entry any) {
+	name, metadata := nested.String(entry, "manager"), nested.Map(entry, "fieldsV1", "f:metadata")
+	holds := func(mark string) bool {
+		return nested.Map(metadata, "f:annotations", "f:"+mark) != nil || nested.Map(metadata, "f:labels", "f:"+mark) != nil
+	}
+	if hasStatus(entry) {
+		s.statusWriters = append(s.statusWriters, name)
+	}
+	if metadata["f:ownerReferences"] != nil {
+		s.adopters = append(s.adopters, name)
+	}
+	if slices.ContainsFunc(deployMarks, holds) {
+		s.deployers = append(s.deployers, name)
+	}
+}
+
+// Entries returns the entries of an object's managedFields.
+func Entries(fields map[string]any) []any { return nested.List(fields, "metadata", "managedFields") }
+
+// hasStatus also covers custom resources without the subresource. Generated manifests often have an empty status.
+func hasStatus(entry any) bool {
+	return nested.String(entry, "subresource") == "status" || len(nested.Map(entry, "fieldsV1", "f:status")) > 0
+}
+
+// IsMarker reports whether an entry of managedFields only records that keelson has restored the object.
+func IsMarker(entry any) bool {
+	return strings.HasPrefix(nested.String(entry, "manager"), "keelson-") && nested.String(entry, "operation") == "Apply"
+}
+
+// Managers returns the field managers of an object, except those of its status and keelson's markers.
+func Managers(fields map[string]any) (names []string) {
+	for _, entry := range Entries(fields) {
+		if nested.String(entry, "subresource") != "status" && !IsMarker(entry) {
+			names = append(names, nested.String(entry, "manager"))
+		}
+	}
+	return names
+}
+
+// IsCustom reports whether a resource is not built into Kubernetes.
+func IsCustom(r object.Resource) bool { return r.Kind == "" && r.Name != "" }
+
+// IsOwned reports whether an object belongs to a controller, a pod or a node.
+func IsOwned(fields map[string]any) bool {
+	return slices.ContainsFunc(nested.List(fields, "metadata", "ownerReferences"), func(ref any) bool {
+		return nested.Get[bool](ref, "controller") || slices.Contains([]string{"Pod", "Node"}, nested.String(ref, "kind"))
+	})
+}
+
+// isRuntime reports whether a resource records what runs where, so that an old version is simply wrong.
+func isRuntime(r object.Resource) bool {
+	if r.Group == "crd.projectcalico.org" {
+		return slices.Contains([]string{"ipamblocks", "ipamhandles", "blockaffinities"}, r.Name)
+	}
+	return slices.Contains([]string{
+		"Event", "Lease", "LeaseCandidate", "Node", "CSINode", "CSIStorageCapacity", "VolumeAttachment", "IPAddress", "ResourceSlice", "StorageVersion",
+	}, r.Kind)
+}
+
+var controlPlanes = []string{"kube-apiserver", "kube-controller-manager", "k3s", "kubelite"}
+
+// IsTurnover reports whether Kubernetes replaces an object routinely. fields is nil if they are unknown.
+// The history's index marks the most frequent of these objects, so that they need not be read.
+func IsTurnover(r object.Resource, fields map[string]any) bool {
+	if isRuntime(r) {
+		return r.Kind != "Node"
+	}
+	if fields == nil {
+		return false
+	}
+	if r.Kind == "Endpoints" && slices.Contains(controlPlanes, strings.Join(Managers(fields), ",")) {
+		return true // before Kubernetes 1.33, no label marks those of a Service
+	}
+	_, left := new(manifest.Maker).Make(object.Object{Fields: fields})
+	return left != "" && (left != manifest.Ended || IsOwned(fields)) // any pod looks finished when it is deleted
+}

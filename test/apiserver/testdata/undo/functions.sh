@@ -1,0 +1,79 @@
+# The commands of the incidents. No kubelet or operator runs, so these functions do their work.
+
+k() { kubectl -n "$NS" "$@"; }
+
+# put MANAGER YAML applies an object as a program does.
+put() { printf -- '---\n%s' "$2" | expand | k apply --server-side --force-conflicts --field-manager="$1" -f -; }
+
+# edit MANAGER OBJECT YAML [FLAG] merges fields into an object.
+edit() { k patch --field-manager="$1" "$2" --type=merge -p "$3" "${@:4}"; }
+
+field() { k get "$1" -o jsonpath="{.$2}"; }
+
+# is OBJECT FIELD VALUE
+is() { [ "$(field "$1" "$2")" = "$3" ] || { echo "$1 has $2: $(field "$1" "$2"), want $3"; return 1; }; }
+
+gone() { [ -z "$(k get "$@" --ignore-not-found -o name || echo unknown)" ]; }
+
+# owner OBJECT [FIELDS] prints an owner reference.
+owner() { echo "ownerReferences: [{apiVersion: $(field "$1" apiVersion), kind: $(field "$1" kind), name: ${1#*/}, uid: '$(field "$1" metadata.uid)', $2}]"; }
+
+# version NAME STORAGE [SCHEMA]
+version() {
+	local schema="{type: object, x-kubernetes-preserve-unknown-fields: true, $3}"
+	echo "{name: $1, served: true, storage: $2, subresources: {status: {}}, schema: {openAPIV3Schema: $schema}}"
+}
+
+# define KIND [VERSIONS [FIELDS]] defines a resource in the group $NS.test.
+define() {
+	put kubectl "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ${1,,}s.${GROUP:-$NS.test}}, spec: {
+		group: ${GROUP:-$NS.test}, scope: Namespaced, names: {kind: $1, plural: ${1,,}s}, versions: [${2:-$(version v1 true)}], $3}}"
+}
+
+# volume NAME [POLICY] creates a free volume for the claims of this namespace.
+volume() {
+	put disk-provisioner "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $NS-$1}, spec: {storageClassName: $NS,
+		accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, csi: {driver: disk.test, volumeHandle: $1}, persistentVolumeReclaimPolicy: ${2:-Retain}}}"
+}
+
+storage() { echo "{storageClassName: $NS, accessModes: [ReadWriteOnce], resources: {requests: {storage: ${1:-1Gi}}}}"; }
+
+# claim MANAGER [METADATA]
+claim() { put "$1" "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, $2}, spec: $(storage)}"; }
+
+# secret MANAGER PASSWORD [METADATA]
+secret() { put "$1" "{apiVersion: v1, kind: Secret, metadata: {name: login, $3}, data: {password: $2}}"; }
+
+# statefulset [SIZE] has a pod that counts as scheduled, so that it protects its claim.
+statefulset() {
+	put helm "{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: 1, podManagementPolicy: Parallel,
+		selector: {matchLabels: {app: db}}, volumeClaimTemplates: [{metadata: {name: data}, spec: $(storage "$1")}],
+		template: {metadata: {labels: {app: db}}, spec: {nodeName: '$NODE', terminationGracePeriodSeconds: 0, containers: [{name: db, image: db}]}}}}"
+}
+
+# webhook RESOURCE CLIENT-CONFIG guards a resource in this namespace.
+webhook() {
+	put helm "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, metadata: {name: $NS}, webhooks: [{
+		name: check.$NS.test, admissionReviewVersions: [v1], sideEffects: None, timeoutSeconds: 30, clientConfig: $2,
+		namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: $NS}},
+		rules: [{operations: [CREATE, UPDATE], apiGroups: ['*'], apiVersions: ['*'], resources: [$1]}]}]}"
+}
+
+# policy GROUP forbids all updates in an API group.
+policy() {
+	put kubectl "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: $NS}, spec: {
+		validations: [{expression: 'false'}], matchConstraints: {resourceRules: [{operations: [UPDATE], apiGroups: [$1], apiVersions: ['*'], resources: ['*']}]}}}"
+	put kubectl "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: $NS},
+		spec: {policyName: $NS, validationActions: [Deny]}}"
+}
+
+refused() { ! k label "$1" probe=1 --dry-run=server; }
+
+# operator RESOURCE installs a program that may update it.
+operator() {
+	put helm "{apiVersion: v1, kind: ServiceAccount, metadata: {name: keeper}}"
+	put helm "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: $NS}, rules: [{apiGroups: [$NS.test], resources: [$1], verbs: ['*']}]}"
+	k create clusterrolebinding "$NS" --clusterrole="$NS" --serviceaccount="$NS:keeper"
+	k create deploy keeper --image=keeper:1
+	k set serviceaccount deploy/keeper keeper
+}
