@@ -58,6 +58,9 @@ func Answer(ctx context.Context, h *pack.History, r *historypb.VersionsRequest, 
 	if err != nil {
 		return err
 	}
+	if a.Unkept {
+		return a.sendUnkept(ctx, packs)
+	}
 	if a.KeysOnly || a.Pick == historypb.Query_STATE {
 		return a.byKey(ctx, packs)
 	}
@@ -106,6 +109,9 @@ func (a *answer) byPick(ctx context.Context, packs []*pack.Pack) error {
 func (a *answer) scan(ctx context.Context, packs []*pack.Pack, fn func(string, []pack.Version) error) error {
 	oldest := a.history.Oldest
 	return pack.Scan(ctx, packs, a.ranges, a.history.Log(a.ranges), func(key string, versions []pack.Version) error {
+		if a.IgnoreStatus {
+			fillStatusRuns(versions)
+		}
 		versions = versions[:firstAfter(versions, a.Until)]
 		versions = versions[max(firstAfter(versions, oldest)-1, firstAfter(versions, a.hidden)):]
 		if len(versions) > 0 && versions[0].Is(pack.Deleted) && versions[0].Revision < oldest {

@@ -61,9 +61,9 @@ func all(versions []pack.Version, take func(int, detail)) {
 	}
 }
 
-// statusOnly reports whether a version is known to differ from its predecessor only in status.
+// statusOnly is pack.StatusOnly, except for a run, which readers must see.
 func statusOnly(versions []pack.Version, i int) bool {
-	return i > 0 && versions[i].Intent != 0 && versions[i].Intent == versions[i-1].Intent
+	return versions[i].Thinned == 0 && pack.StatusOnly(versions, i)
 }
 
 func edits(versions []pack.Version, take func(int, detail)) {

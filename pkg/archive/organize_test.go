@@ -188,7 +188,7 @@ func TestEditAmongStatusUpdates(t *testing.T) {
 		versions[i] = pack.Version{Revision: int64(i), Intent: uint32(1 + i/50)}
 	}
 	kept := seqs(0, 99)
-	expendable(versions, func(v *pack.Version) { kept = slices.DeleteFunc(kept, func(r int64) bool { return r == v.Revision }) })
+	expendable(versions, func(i int) { kept = slices.DeleteFunc(kept, func(r int64) bool { return r == int64(i) }) })
 	if !slices.Equal(kept, []int64{49, 50, 99}) {
 		t.Errorf("revisions %v stay", kept)
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
-	"github.com/keelson-io/keelson/internal/format/pack"
 	codec "github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
@@ -149,8 +148,7 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		}
 	}
 	var payload []byte
-	var describer pack.Describer
-	noise, unpacked := make(pack.Tallies), int64(0)
+	noise, unpacked := a.newNoise(c, freed.Compacted), int64(0)
 	for len(seqs) > 0 {
 		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), recordsPerRead)])
 		if err != nil {
@@ -162,18 +160,18 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 			delete(missing, r.Seq)
 			switch {
 			case r.Kind != eventlog.KindPut && r.Kind != eventlog.KindDelete:
-			case events || !IsNoise(r.Key):
+			case events || !noise.has(r):
 				payload = codec.Append(payload, r)
 			default:
-				noise.Count(string(r.Key), new(describer.Describe(r)))
+				payload = noise.count(payload, r)
 			}
 		}
 		if len(seqs) == 0 { // before a segment says that this compaction was kept
 			if err := a.verify(ctx, missing, freed.Compacted); err != nil {
 				return err
 			}
-			if len(noise) > 0 {
-				payload = codec.Append(payload, noise.Record())
+			if len(noise.tallies) > 0 {
+				payload = codec.Append(payload, noise.tallies.Record())
 			}
 		}
 		if len(payload) >= segmentBytes || len(payload) > 0 && len(seqs) == 0 {

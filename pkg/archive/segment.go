@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -137,14 +136,6 @@ func chain(segments []segment) []segment {
 		first--
 	}
 	return segments[first:]
-}
-
-// noise are the keys of Kubernetes that change most, and are hardly asked for later.
-var noise = [][]byte{[]byte("/registry/events/"), []byte("/registry/leases/"), []byte("/registry/masterleases/")}
-
-// IsNoise reports whether versions of a key are left out unless Options.Events is set.
-func IsNoise(key []byte) bool {
-	return slices.ContainsFunc(noise, func(prefix []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
 // View is what an archive has at one moment.

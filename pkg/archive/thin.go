@@ -28,14 +28,11 @@ const (
 // expendable calls fn with the versions of a key that may be given up, and returns how many it has had.
 // The others are the milestones, the versions of occasional writers and rare edits among status updates, each
 // with its predecessor, and the last version, whose successor in the log may be a deletion.
-func expendable(versions []pack.Version, fn func(*pack.Version)) (count int) {
-	isEdit := func(i int) bool {
-		return i > 0 && min(versions[i].Intent, versions[i-1].Intent) != 0 && versions[i].Intent != versions[i-1].Intent
-	}
+func expendable(versions []pack.Version, fn func(i int)) (count int) {
 	writes, edits := make(map[string]int), 0
 	for i := range versions {
 		writes[versions[i].Writer]++
-		if isEdit(i) {
+		if isEdit(versions, i) {
 			edits++
 		}
 		count += max(int(versions[i].Thinned), 1)
@@ -51,14 +48,43 @@ func expendable(versions []pack.Version, fn func(*pack.Version)) (count int) {
 	matters := func(i int) bool {
 		writer := versions[i].Writer
 		occasional := writes[writer] <= few && (writer != noisiest || writes[writer] < fewVersions)
-		return pack.Milestone(versions, i) || writer != "" && occasional || rareEdits && isEdit(i)
+		return pack.Milestone(versions, i) || writer != "" && occasional || rareEdits && isEdit(versions, i)
 	}
 	for i := range len(versions) - 1 {
 		if versions[i].Thinned == 0 && !matters(i) && !matters(i+1) {
-			fn(&versions[i])
+			fn(i)
 		}
 	}
 	return count
+}
+
+func isEdit(versions []pack.Version, i int) bool {
+	return i > 0 && min(versions[i].Intent, versions[i-1].Intent) != 0 && versions[i].Intent != versions[i-1].Intent
+}
+
+// statusUpdates is expendable without the edits and their predecessors.
+func statusUpdates(versions []pack.Version, fn func(i int)) int {
+	return expendable(versions, func(i int) {
+		if pack.StatusOnly(versions, i) && pack.StatusOnly(versions, i+1) {
+			fn(i)
+		}
+	})
+}
+
+// routine is expendable without rollouts: the edits of an object whose status follows them.
+func routine(versions []pack.Version, fn func(i int)) int {
+	edits, statuses := 0, 0
+	for i := range versions {
+		if isEdit(versions, i) {
+			edits++
+		} else if pack.StatusOnly(versions, i) {
+			statuses += max(int(versions[i].Thinned), 1)
+		}
+	}
+	if edits > 0 && 2*statuses >= edits {
+		return statusUpdates(versions, fn)
+	}
+	return expendable(versions, fn)
 }
 
 // costs has the bytes that thinning would free, by key or by resource.
@@ -77,10 +103,10 @@ func (c costs) largest(enough, minimum int64) map[string]bool {
 }
 
 // everything is expendable for a resource that fills the history with short-lived objects.
-func everything(versions []pack.Version, fn func(*pack.Version)) int {
+func everything(versions []pack.Version, fn func(i int)) int {
 	for i := range versions {
 		if versions[i].Thinned == 0 && !versions[i].Is(pack.Deleted) {
-			fn(&versions[i])
+			fn(i)
 		}
 	}
 	return len(versions)
@@ -90,26 +116,30 @@ func everything(versions []pack.Version, fn func(*pack.Version)) int {
 type thinning struct {
 	victims   map[string]bool
 	resources bool // the victims are resources, not noisy keys, so this is a loss
-	versions  func([]pack.Version, func(*pack.Version)) int
+	versions  func([]pack.Version, func(i int)) int
 }
 
 // planThinning returns the mildest thinning that has victims, if any does.
 func planThinning(ctx context.Context, packs []*pack.Pack, limit, excess int64) (thinning, error) {
-	keys, edits, totals := make(costs), make(costs), make(costs)
+	keys, groups, statuses, rollouts, totals := make(costs), make(costs), make(costs), make(costs), make(costs)
 	err := pack.Scan(ctx, packs, pack.Everything, nil, func(key string, versions []pack.Version) error {
 		resource, cost := kubemeta.ResourcePrefix(key), int64(0)
-		count := expendable(versions, func(v *pack.Version) { cost += v.Cost() })
+		count := routine(versions, func(i int) { cost += versions[i].Cost() })
 		if count >= noisyVersions || count >= fewVersions && cost >= limit/noisyKeyShare {
 			keys[key] = cost
 		} else {
-			edits[resource] += cost
+			groups[resource] += cost
 		}
-		everything(versions, func(v *pack.Version) { totals[resource] += v.Cost() })
+		statusUpdates(versions, func(i int) { statuses[resource] += versions[i].Cost() })
+		expendable(versions, func(i int) { rollouts[resource] += versions[i].Cost() })
+		everything(versions, func(i int) { totals[resource] += versions[i].Cost() })
 		return nil
 	})
 	for _, t := range []thinning{
-		{keys.largest(excess, 1), false, expendable},
-		{edits.largest(excess, limit/noisyGroupShare+1), true, expendable},
+		{keys.largest(excess, 1), false, routine},
+		{groups.largest(excess, limit/noisyGroupShare+1), true, routine},
+		{statuses.largest(excess, 1), true, statusUpdates},
+		{rollouts.largest(excess, limit/noisyGroupShare+1), true, expendable},
 		{totals.largest(excess, limit/churnShare+1), true, everything},
 	} {
 		if len(t.victims) > 0 {
@@ -162,7 +192,8 @@ func (t thinning) refs(ctx context.Context, packs []*pack.Pack) (map[*pack.Pack]
 			key = kubemeta.ResourcePrefix(key)
 		}
 		if t.victims[key] {
-			t.versions(versions, func(v *pack.Version) {
+			t.versions(versions, func(i int) {
+				v := &versions[i]
 				if refs[v.Pack] == nil {
 					refs[v.Pack] = new(big.Int)
 				}

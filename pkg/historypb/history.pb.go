@@ -183,7 +183,12 @@ type Query struct {
 	// Sets Version.before.
 	Before bool `protobuf:"varint,8,opt,name=before,proto3" json:"before,omitempty"`
 	// Answers with each key that may have such versions, in order.
-	KeysOnly      bool `protobuf:"varint,9,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	KeysOnly bool `protobuf:"varint,9,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// A thinned run of status updates comes as one version, with the status of a later time.
+	IgnoreStatus bool `protobuf:"varint,20,opt,name=ignore_status,json=ignoreStatus,proto3" json:"ignore_status,omitempty"`
+	// Answers with the directories, such as the Events of a namespace, whose versions were only
+	// counted. Each comes as the key of a tally. Earlier releases ignore it.
+	Unkept        bool `protobuf:"varint,21,opt,name=unkept,proto3" json:"unkept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +282,20 @@ func (x *Query) GetBefore() bool {
 func (x *Query) GetKeysOnly() bool {
 	if x != nil {
 		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *Query) GetIgnoreStatus() bool {
+	if x != nil {
+		return x.IgnoreStatus
+	}
+	return false
+}
+
+func (x *Query) GetUnkept() bool {
+	if x != nil {
+		return x.Unkept
 	}
 	return false
 }
@@ -752,7 +771,7 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x1bpkg/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
 	"\x0fVersionsRequest\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\x12/\n" +
-	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\x89\x03\n" +
+	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xc6\x03\n" +
 	"\x05Query\x122\n" +
 	"\x04pick\x18\x01 \x01(\x0e2\x1e.keelson.history.v1.Query.PickR\x04pick\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x14\n" +
@@ -762,7 +781,9 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\trevisions\x18\x06 \x03(\x03R\trevisions\x12\x12\n" +
 	"\x04time\x18\a \x01(\x03R\x04time\x12\x16\n" +
 	"\x06before\x18\b \x01(\bR\x06before\x12\x1b\n" +
-	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\"\x8c\x01\n" +
+	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\x12#\n" +
+	"\rignore_status\x18\x14 \x01(\bR\fignoreStatus\x12\x16\n" +
+	"\x06unkept\x18\x15 \x01(\bR\x06unkept\"\x8c\x01\n" +
 	"\x04Pick\x12\a\n" +
 	"\x03ALL\x10\x00\x12\t\n" +
 	"\x05STATE\x10\x01\x12\v\n" +

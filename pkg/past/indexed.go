@@ -25,7 +25,8 @@ type indexedReader struct {
 	seed              maphash.Seed
 	gaps              []gap  // in order
 	marks             []mark // in order
-	parts             int    // number of calls of extend
+	unkept            []unkept
+	parts             int // number of calls of extend
 }
 
 // storedVersion is a version without its key.
@@ -67,7 +68,7 @@ func newIndexedReader(aside snapshot.Aside) *indexedReader {
 // load copies the first Reader.
 func (c *indexedReader) load(ctx context.Context, r Reader) error {
 	c.newest, c.compacted = r.Revisions()
-	return r.Versions(ctx, In(Prefix("")), c.add)
+	return r.Versions(ctx, everything(r, &c.unkept), c.add)
 }
 
 // add appends a version to its key.
@@ -174,6 +175,7 @@ func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, f
 	if err := c.checkGap(sel, revision); err != nil {
 		return err
 	}
+	c.reportUnkept(sel, revision)
 	return c.each(sel, func(key string) error {
 		versions := c.versions[key]
 		next := firstAfter(versions, revision)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -121,7 +122,7 @@ func (j *joiner) order(ctx context.Context, parts []Part) (err error) {
 // addPart adds a part. The parts before it have later revisions.
 func (j *joiner) addPart(ctx context.Context, i int, aside snapshot.Aside) error {
 	p, r := &j.parts[i].Part, j.parts[i].reader
-	if j.joined != nil && j.joined.compacted == 0 && j.ids[p.ID] && r == nil {
+	if j.joined != nil && j.joined.compacted == 0 && j.ids[p.ID] && r == nil && !j.joined.hasRuns() {
 		j.joined.mark(p) // the joined parts already have every revision since the first
 		return nil
 	}
@@ -202,9 +203,11 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 	newest, compacted := r.Revisions()
 	added, was := make(map[string]*olderVersions), *c.values
 	var dated []*storedVersion // these got their time from r
+	var unkept []unkept
+	exact := make(map[string][]storedVersion) // what r has of the runs in c
 	c.parts++
 	lost := maphash.String(c.seed, archive.LostValue) // it may have been any value
-	err := r.Versions(ctx, In(Prefix("")), func(v *Version) error {
+	err := r.Versions(ctx, everything(r, &unkept), func(v *Version) error {
 		versions, sum := c.versions[string(v.Key)], maphash.Bytes(c.seed, v.Value)
 		at, there := slices.BinarySearchFunc(versions, v.Revision, func(s storedVersion, revision int64) int { return cmp.Compare(s.revision, revision) })
 		next := firstAfter(versions, max(v.Revision, v.ThinnedUntil))
@@ -219,7 +222,9 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 			if o := added[string(v.Key)]; o != nil {
 				o.ended = true
 			}
-			return nil
+			s, err := c.store(v, sum)
+			exact[string(v.Key)] = append(exact[string(v.Key)], s)
+			return err
 		case there && (versions[at].sum == sum || versions[at].sum == lost || sum == lost) && versions[at].deleted == v.Deleted:
 			if o := added[string(v.Key)]; o != nil {
 				o.ended = true
@@ -229,7 +234,7 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 				versions[at].time, dated = v.Time.UnixNano(), append(dated, &versions[at])
 			}
 			return nil
-		case there, at > 0, (v.Revision > c.compacted || compacted >= c.compacted) && !archive.IsNoise(v.Key):
+		case there, at > 0, (v.Revision > c.compacted || compacted >= c.compacted) && !kubemeta.MayBeHeartbeat(v.Key):
 			return fmt.Errorf("%w: revision %d wrote something else to %q", ErrOtherHistory, v.Revision, v.Key)
 		}
 		o := added[string(v.Key)]
@@ -254,6 +259,10 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 		}
 		return err
 	}
+	for key, versions := range exact {
+		c.versions[key] = fillRuns(c.versions[key], versions, newest)
+	}
+	c.extendUnkept(unkept, compacted, newest)
 	if compacted < c.compacted {
 		if newest < c.compacted {
 			c.gaps = slices.Insert(c.gaps, 0, gap{newest, c.compacted})
@@ -268,7 +277,7 @@ func (c *indexedReader) extend(ctx context.Context, r Reader) error {
 func (c *indexedReader) prepend(added map[string]*olderVersions, newest int64) error {
 	for key, versions := range c.versions {
 		for _, s := range versions[:firstAfter(versions, newest)] {
-			if s.part != c.parts && s.thinned == 0 && !archive.IsNoise([]byte(key)) {
+			if s.part != c.parts && s.thinned == 0 && !kubemeta.MayBeHeartbeat([]byte(key)) {
 				return fmt.Errorf("%w: it does not have revision %d, which wrote %q", ErrOtherHistory, s.revision, key)
 			}
 		}
@@ -284,7 +293,7 @@ func (c *indexedReader) prepend(added map[string]*olderVersions, newest int64) e
 		}
 		// The key existed at the end of this part, and was deleted before the next one.
 		if newest >= c.compacted {
-			if archive.IsNoise([]byte(key)) {
+			if kubemeta.MayBeHeartbeat([]byte(key)) {
 				delete(added, key)
 				continue
 			}

@@ -150,6 +150,14 @@ type Selection struct {
 	// Thinned makes Reader.Live report keys whose state was thinned out, instead of failing with ErrThinned.
 	Thinned bool
 
+	// IgnoreStatus is for callers that never look at an object's status. A thinned run of status
+	// updates then comes as one ordinary version, whose status is from a later time.
+	IgnoreStatus bool
+
+	// Unkept, if set, receives the directories in Ranges whose versions before a revision the history has
+	// only counted, such as the Events of a namespace. The answer is incomplete for their keys.
+	Unkept func(directory string, before int64)
+
 	// The rest lets Reader.Versions skip versions. A source without an index returns them anyway.
 	Pick      Pick
 	Since     time.Time // earlier ones are not needed

@@ -32,8 +32,11 @@ func (r *queryReader) Live(ctx context.Context, sel Selection, revision int64, f
 	if err := checkRevision(revision, r.compacted, r.oldest); err != nil {
 		return err
 	}
+	if err := r.reportUnkept(ctx, sel, &historypb.Query{Pick: historypb.Query_STATE, Until: revision}); err != nil {
+		return err
+	}
 	for i, one := range sel.Ranges {
-		q := &historypb.Query{Pick: historypb.Query_STATE, Until: revision, Oldest: r.oldest}
+		q := &historypb.Query{Pick: historypb.Query_STATE, Until: revision, Oldest: r.oldest, IgnoreStatus: sel.IgnoreStatus}
 		if err := r.ask(ctx, Selection{Ranges: []Range{one}, Match: sel.Match}, q, func(v *Version) error {
 			if first, _ := sel.find(v.Key); first != i {
 				return nil
@@ -54,7 +57,10 @@ func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Vers
 	newest, _ := r.Revisions()
 	q := &historypb.Query{
 		Pick: historypb.Query_Pick(sel.Pick), After: sel.After, Until: newest, Oldest: r.oldest,
-		Revisions: sel.Revisions, Time: sel.Since.Unix(), Before: sel.Before,
+		Revisions: sel.Revisions, Time: sel.Since.Unix(), Before: sel.Before, IgnoreStatus: sel.IgnoreStatus,
+	}
+	if err := r.reportUnkept(ctx, sel, &historypb.Query{After: sel.After, Until: newest}); err != nil {
+		return err
 	}
 	if !sel.Since.IsZero() && sel.Pick != PickMoment {
 		last, _, err := r.around(ctx, sel, q.Time-1)

@@ -80,7 +80,7 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 	}
 	d := objects.Diff{First: m.First.Store, Second: m.Second.Store, Revision: m.Revision, Summary: summary}
 	differing, err := d.Differing(ctx, what)
-	defer func() { err = cmp.Or(err, d.Thinned.Err()) }()
+	defer func() { err = cmp.Or(err, errors.Join(d.Thinned.Err(), d.Unkept.Check(d.First, what))) }()
 	if err == nil && !d.Found {
 		advice := "check the names"
 		if what.Namespaced() {

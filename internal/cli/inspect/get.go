@@ -130,8 +130,8 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		}
 	}
 	n, unreadable, example := 0, 0, ""
-	selection, thinned := what.Selection(), make(objects.Thinned)
-	selection.Thinned = true
+	selection, thinned, unkept := what.Selection(), make(objects.Thinned), make(objects.Unkept)
+	selection.Thinned, selection.Unkept = true, unkept.Add
 	err := all.Live(ctx, selection, revision, func(v *past.Version) error {
 		for _, t := range what {
 			if t.Matches(v.Key) {
@@ -157,7 +157,12 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
 	}
 	warnUnmatched(cmd, all)
-	err = thinned.Err()
+	err = errors.Join(thinned.Err(), unkept.Check(all.Store, what))
+	for _, t := range what {
+		if unkept.Asked(objects.Targets{t}) {
+			delete(missing, t.From)
+		}
+	}
 	newest, _ := all.Revisions()
 	for _, from := range slices.Sorted(maps.Keys(missing)) {
 		err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",

@@ -71,6 +71,11 @@ func Milestone(versions []Version, i int) bool {
 	return v.Is(Created|Deleted) || i > 0 && v.Is(Deleting) && !versions[i-1].Is(Deleting)
 }
 
+// StatusOnly reports whether versions[i], or each version of that run, is known to differ from its predecessor only in status.
+func StatusOnly(versions []Version, i int) bool {
+	return i > 0 && versions[i].Intent != 0 && versions[i].Intent == versions[i-1].Intent
+}
+
 // Describer derives versions from records. It knows more if the records of a key follow each other.
 type Describer struct {
 	key    []byte

@@ -27,6 +27,7 @@ type Diff struct {
 	Summary       bool    // one line for each key
 	Found         bool    // set by Differing: one side has a selected key
 	Thinned       Thinned // set by Differing: the keys that cannot be compared
+	Unkept        Unkept  // likewise
 }
 
 // Differing returns the keys whose values differ. It keeps only hashes of the values. It fails if
@@ -34,6 +35,8 @@ type Diff struct {
 func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, error) {
 	s, missing := what.Selection(), slices.DeleteFunc(slices.Clone(what), func(t Target) bool { return t.Label == "" })
 	s.Thinned, m.Thinned = true, make(Thinned)
+	m.Unkept = make(Unkept)
+	s.Unkept = m.Unkept.Add
 	found := func(v *past.Version) {
 		m.Thinned.Add(m.First, v)
 		m.Found = true
@@ -62,8 +65,10 @@ func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, er
 	}
 	// A key that one side hides from the user was neither created nor deleted.
 	maps.DeleteFunc(differing, func(key string, _ bool) bool {
-		return !m.First.MayRead(key) || !m.Second.MayRead(key) || m.Thinned[key] != nil
+		return !m.First.MayRead(key) || !m.Second.MayRead(key) || m.Thinned[key] != nil || m.Unkept.Has(key)
 	})
+	m.Found = m.Found || m.Unkept.Asked(what)
+	missing = slices.DeleteFunc(missing, func(t Target) bool { return m.Unkept.Asked(Targets{t}) })
 	if err == nil && len(missing) > 0 {
 		err = ErrNotStored.Errorf("not found on either side: %s, at revisions %d and %d; keelson log shows whether it was deleted",
 			missing[0].Label, m.Revision[0], m.Revision[1])

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -118,5 +119,5 @@ func (o *Store) warnAmbiguous(name string, chosen object.Resource, custom []obje
 
 // Noisy reports whether a built-in resource changes all the time, and would hide the others.
 func Noisy(r object.Resource) bool {
-	return (r.Name == "events" || r.Name == "leases") && (r.Group == "" || r.Group == "coordination.k8s.io")
+	return (r.Group == "" || r.Group == "coordination.k8s.io") && kubemeta.IsHeartbeat([]byte("/registry/"+r.Name+"/"), nil, false)
 }

@@ -4,9 +4,7 @@
 package lazy
 
 import (
-	"bytes"
-
-	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -27,18 +25,8 @@ func Record(r *eventlog.Record) bool {
 	case eventlog.KindLeaseGrant, eventlog.KindLeaseRevoke, eventlog.KindLogin, eventlog.KindCompact:
 		return true
 	case eventlog.KindPut, eventlog.KindDelete:
-		return archive.IsNoise(r.Key) || bytes.HasPrefix(r.Key, []byte("/registry/peerserverleases/")) || string(r.Key) == "compact_rev_key" ||
-			isHeartbeat(r)
+		return kubemeta.IsHeartbeat(r.Key, r.Value, r.Lease != 0) || string(r.Key) == "compact_rev_key"
 	default:
 		return false
 	}
-}
-
-// isHeartbeat recognizes a lease or an Event below any --etcd-prefix. The key alone could belong to
-// another application, or to a namespace named events, so the value must name the type.
-func isHeartbeat(r *eventlog.Record) bool {
-	typed, ok := bytes.CutPrefix(r.Value, []byte("k8s\x00"))
-	return ok && (bytes.HasPrefix(typed, []byte("\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease")) ||
-		bytes.HasPrefix(typed, []byte("\n\x0b\n\x02v1\x12\x05Event")) ||
-		r.Lease != 0 && (bytes.Contains(r.Key, []byte("/masterleases/")) || bytes.Contains(r.Key, []byte("/peerserverleases/"))))
 }
