@@ -83,6 +83,11 @@ aged: ## measure questions about a day of 200,000 and of 2,000,000 versions (20 
 		$(BENCH_RUN) ./internal/testaid/aged/measure -dir $(BENCH_DIR) -versions $$versions -rounds $$rounds || exit; \
 	done; done
 
+.PHONY: aged-distant
+aged-distant: ## measure questions about a day of 200,000 versions in a PostgreSQL that is 10 ms away
+	$(MAKE) -C .. build
+	cd .. && $(BENCH_RUN) ./internal/testaid/aged/measure -postgres 10ms
+
 .PHONY: hosted
 hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes)
 	$(BENCH_RUN) ./hosted -dir $(BENCH_DIR)

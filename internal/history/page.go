@@ -3,6 +3,7 @@ package history
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/format/pack"
@@ -99,7 +100,18 @@ func (p *page) want(b blank) {
 }
 
 func (p *page) flush() error {
-	for _, blanks := range p.missing {
+	groups := slices.Collect(maps.Values(p.missing))
+	var packed []*pack.Version
+	for _, blanks := range groups {
+		slices.SortFunc(blanks, func(a, b blank) int { return cmp.Compare(a.Ref, b.Ref) })
+		for _, b := range blanks {
+			if b.Pack != nil {
+				packed = append(packed, b.Version)
+			}
+		}
+	}
+	p.values.Expect(packed)
+	for _, blanks := range groups {
 		if err := p.read(blanks); err != nil {
 			return err
 		}
@@ -119,9 +131,8 @@ func (p *page) flush() error {
 	return nil
 }
 
-// read fills the blanks of one pack, or of the log.
+// read fills the sorted blanks of one pack, or of the log.
 func (p *page) read(blanks []blank) error {
-	slices.SortFunc(blanks, func(a, b blank) int { return cmp.Compare(a.Ref, b.Ref) })
 	records, err := p.records(slices.CompactFunc(slices.Clone(blanks), func(a, b blank) bool { return a.Ref == b.Ref }))
 	if err != nil {
 		return err

@@ -28,6 +28,10 @@ type reader struct {
 	decoder codec.Decoder
 	payload []byte
 	spool   spool
+
+	// Only for a query of a database.
+	fetch pack.Fetch
+	heads map[segment][]byte
 }
 
 func (v *View) newReader(ctx context.Context) *reader {
@@ -40,6 +44,9 @@ func (v *View) newReader(ctx context.Context) *reader {
 	r.slice = func(s segment, offset, length int64) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
+		}
+		if head := r.heads[s]; int64(len(head)) == s.bytes {
+			return sliceOf(head, offset, length), nil
 		}
 		ctx, cancel := context.WithTimeout(ctx, readTime)
 		defer cancel()
@@ -106,6 +113,7 @@ func (r *reader) openOne(s segment) (*pack.Pack, error) {
 		Damaged: func(err error) error { return r.blame(s, err) },
 	}
 	if s.packed {
+		file.Name, file.Fetch, file.Head = s.name(), r.fetch, r.heads[s]
 		return pack.Open(file)
 	}
 	p := r.indexed[s]
@@ -131,8 +139,9 @@ func (r *reader) openOne(s segment) (*pack.Pack, error) {
 // replaced after a revision. The caller calls done.
 func (v *View) OpenPacks(ctx context.Context) (open func(after int64) ([]*pack.Pack, error), done func()) {
 	r := v.newReader(ctx)
+	r.fetch = fetchOf(ctx, v.blobs)
 	return func(after int64) ([]*pack.Pack, error) {
-		return r.open(slices.DeleteFunc(slices.Clone(v.segments), func(s segment) bool { return s.through <= after }))
+		return r.openTogether(slices.DeleteFunc(slices.Clone(v.segments), func(s segment) bool { return s.through <= after }))
 	}, r.close
 }
 

@@ -19,6 +19,11 @@ type File struct {
 	Decoder *segment.Decoder        // may be shared by the packs of one goroutine
 	Until   int64                   // versions of later revisions are ignored
 
+	// For storage with slow round trips. Packs that are read together have the same Fetch, or none.
+	Name  string
+	Fetch Fetch
+	Head  []byte // the start of the file, if it has been read
+
 	// Purged selects the versions to read as purged, whether or not the pack has their values. It may be nil.
 	Purged func(key []byte, revision int64) bool
 }
@@ -48,7 +53,7 @@ const readAhead = 64 << 10
 
 // Open reads the directory of a pack.
 func Open(file File) (*Pack, error) {
-	p := &Pack{file: file, writers: []string{""}}
+	p := &Pack{file: file, window: file.Head, writers: []string{""}}
 	length, err := p.read(block{size: 4}, readAhead)
 	if err != nil {
 		return nil, err
@@ -110,7 +115,12 @@ func (p *Pack) unseal(b block, ahead int64, buffer []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if data, err = p.file.Decoder.Unseal(data, buffer[:0]); err != nil {
+	return p.decode(data, buffer)
+}
+
+func (p *Pack) decode(sealed, buffer []byte) ([]byte, error) {
+	data, err := p.file.Decoder.Unseal(sealed, buffer[:0])
+	if err != nil {
 		return nil, p.file.Damaged(err)
 	}
 	return data, nil
@@ -144,6 +154,9 @@ type Values struct {
 	entries      []entry
 	decoded      int // value is the newest one among this many entries
 	value, spare []byte
+
+	expected []*Version
+	fetched  map[*block][]byte // sealed
 }
 
 type entry struct {
@@ -179,7 +192,7 @@ func (r *Values) Read(v *Version) (eventlog.Record, error) {
 		record.Value = r.value
 	}
 	if i == len(r.entries)-1 && len(r.data) > 4*blockBytes { // a merge has many readers
-		*r = Values{}
+		*r = Values{expected: r.expected, fetched: r.fetched}
 	}
 	return record, nil
 }
@@ -190,7 +203,13 @@ func (r *Values) load(v *Version) (err error) {
 		return nil
 	}
 	r.block, r.entries, r.decoded = nil, r.entries[:0], 0
-	if r.data, err = v.Pack.unseal(*b, 0, r.data); err != nil {
+	r.prefetch(v)
+	if sealed := r.fetched[b]; sealed != nil {
+		r.data, err = v.Pack.decode(sealed, r.data)
+	} else {
+		r.data, err = v.Pack.unseal(*b, 0, r.data)
+	}
+	if err != nil {
 		return err
 	}
 	var e entry

@@ -19,6 +19,9 @@ const (
 // clearHistory uses all columns, so that it fails on another program's table of this name.
 const clearHistory = "DELETE FROM keelson.history WHERE origin <> (SELECT name FROM keelson.name WHERE id = 1) RETURNING name, data = ''::bytea"
 
+const selectSlices = `SELECT (SELECT substr(h.data, p.start, p.length) FROM keelson.history h WHERE h.name = p.name)
+	FROM unnest($1::int[], $2::int[], $3::text[]) WITH ORDINALITY AS p (start, length, name, n) ORDER BY p.n`
+
 // History implements driver.Offline.
 func (p Place) History() archive.Blobs {
 	set, err := parseURL(string(p))
@@ -48,6 +51,7 @@ func (p Place) History() archive.Blobs {
 			List:    in("SELECT name, octet_length(data) FROM keelson.history WHERE origin = (SELECT name FROM keelson.name WHERE id = 1)"),
 			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),
 			Slice:   in("SELECT substr(data, $1::int, $2::int) FROM keelson.history WHERE name = $3"),
+			Slices:  in(selectSlices),
 			Delete:  in("DELETE FROM keelson.history WHERE name = $1"),
 			Head:    in("SELECT revision FROM keelson.head"),
 			Lock:    limitSilence(heartbeat.Limit()),

@@ -13,7 +13,8 @@ import (
 )
 
 // History keeps the history of a database in a table there, for all servers. The first
-// segment creates the table if the driver has not. Each call has a connection of its own: there are few calls.
+// segment creates the table if the driver has not. Changes are rare, so each opens a connection.
+// The reads of a question share one: see sharedConn.
 //
 // Segments belong to the name of the data, which each import changes.
 type History struct {
@@ -22,6 +23,8 @@ type History struct {
 	Open func(standby bool) (*sql.DB, error)
 
 	SQL HistorySQL
+
+	reader sharedConn
 }
 
 // HistorySQL are the statements of a History.
@@ -42,6 +45,9 @@ type HistorySQL struct {
 	TryLock string
 
 	Slice string // a part of what is in a name: the position from 1, the length, and the name
+
+	// Slices, if set, is Slice for three arrays. It returns a row for each part, in order, with NULL if the name is gone.
+	Slices string
 }
 
 var _ archive.Blobs = (*History)(nil)
@@ -96,11 +102,8 @@ func (h *History) Put(ctx context.Context, name string, data []byte) error {
 
 // List implements archive.Blobs.
 func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) {
-	err = h.read(ctx, func(db *sql.DB) error {
+	list := func(db *sql.DB) error {
 		sizes = make(map[string]int64)
-		if there, err := h.exists(ctx, db); err != nil || !there {
-			return err
-		}
 		rows, err := db.QueryContext(ctx, h.SQL.List)
 		if err != nil {
 			return err
@@ -115,6 +118,16 @@ func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) 
 			sizes[name] = size
 		}
 		return rows.Err()
+	}
+	if c := h.reader.take(); c != nil && h.reader.use(c, list) == nil {
+		return sizes, nil
+	}
+	err = h.read(ctx, func(db *sql.DB) error {
+		sizes = make(map[string]int64)
+		if there, err := h.exists(ctx, db); err != nil || !there {
+			return err
+		}
+		return list(db)
 	})
 	return sizes, err
 }
@@ -129,19 +142,6 @@ func (h *History) Get(ctx context.Context, name string) (data []byte, err error)
 		return err
 	})
 	return data, err
-}
-
-// OpenSlices returns a function that reads parts of blobs over one connection, for one goroutine. After an
-// error, the caller tries Get. It calls done at the end.
-func (h *History) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
-	db, openErr := h.Open(false)
-	if openErr != nil {
-		return func(context.Context, string, int64, int64) ([]byte, error) { return nil, openErr }, func() {}
-	}
-	return func(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-		err = db.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
-		return data, err
-	}, func() { _ = db.Close() }
 }
 
 // Delete implements archive.Blobs. It also removes the segments of other data, which List omits.
@@ -177,6 +177,7 @@ func (*History) Scarce() bool { return false }
 // Lock implements archive.Blobs. Where the database has no such lock, servers may keep the
 // same twice.
 func (h *History) Lock(ctx context.Context) (unlock func()) {
+	h.reader.take().close() // a writer must not list a former primary
 	db, err := h.Open(false)
 	if err != nil {
 		return func() {}
@@ -193,6 +194,7 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 		return err
 	})
 	return func() {
+		h.reader.take().close()
 		alive.Stop()
 		if h.SQL.Unlock != "" {
 			_, _ = tx.Exec(h.SQL.Unlock)

@@ -35,15 +35,28 @@ func main() {
 	program := flag.String("keelson", "bin/keelson", "the `program` to measure")
 	versions := flag.Int("versions", aged.Day.Versions, "the number of versions in the day")
 	rounds := flag.Int("rounds", 3, "how often each question is asked; generate with 0 first, since a child process inherits the peak memory")
+	distance := flag.Duration("postgres", 0, "use a temporary PostgreSQL with this round-trip `time`, instead of SQLite")
 	flag.Parse()
 	b := bench{program: *program, dir: filepath.Join(*dir, fmt.Sprint("aged-", *versions))}
-	if err := b.run(context.Background(), *versions, *rounds); err != nil {
+	run := b.run
+	if *distance > 0 {
+		b.distance = *distance
+		run = b.runDistant
+	}
+	if err := run(context.Background(), *versions, *rounds); err != nil {
 		fmt.Fprintln(os.Stderr, "aged:", err)
 		os.Exit(1)
 	}
 }
 
-type bench struct{ program, dir string }
+type bench struct {
+	program, dir string
+
+	// Only for PostgreSQL.
+	distance  time.Duration
+	datastore string
+	link      *aged.Link
+}
 
 func (b bench) endpoint() string { return "unix://" + b.dir + "/socket" }
 
@@ -57,6 +70,7 @@ func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err er
 	}
 	cfg, size := embed.DefaultConfig(), aged.Day
 	cfg.DataDir, cfg.ListenClientURLs, cfg.HistoryRetention, cfg.Logger = b.dir+"/data", []string{b.endpoint()}, retention, testaid.NoLog()
+	cfg.Datastore = cmp.Or(b.datastore, cfg.Datastore)
 	size.Versions = versions
 	if s, err = aged.Generate(ctx, cfg, size); err != nil {
 		return s, err
@@ -72,10 +86,15 @@ func (b bench) run(ctx context.Context, versions, rounds int) error {
 	}
 	ago := func(d time.Duration) string { return "=" + s.End.Add(-d).Format(time.RFC3339) }
 	times := strings.NewReplacer("=5s", ago(5*time.Second), "=5m", ago(5*time.Minute), "=1h", ago(time.Hour), "=12h", ago(12*time.Hour), "=13h", ago(13*time.Hour))
-	fmt.Fprintf(os.Stdout, "| %d versions | time | CPU | own memory | resident |\n|---|---|---|---|---|\n", versions)
+	columns := "own memory | resident"
+	if b.link != nil {
+		columns = "round trips | new connections"
+	}
+	fmt.Fprintf(os.Stdout, "| %d versions | time | CPU | %s |\n|---|---|---|---|---|\n", versions, columns)
 	for _, question := range []string{
 		"log -A --since=5s", "log -A --since=5m", "log -n " + aged.Namespace + " --since=1h", "log deploy/app-1 -n " + aged.Namespace,
-		"log -A --since=1h --summary", "undo -n " + aged.Namespace + " --at=13h --dry-run --kubeconfig=/dev/null",
+		"log -A --since=1h --summary", "log -n " + aged.Namespace + " --summary",
+		"undo -n " + aged.Namespace + " --at=13h --dry-run --kubeconfig=/dev/null",
 		"undelete", "undelete ns/" + aged.Deleted, "undelete cm/app-0 -n " + aged.Namespace,
 		"diff -n " + aged.Namespace + " --at=12h", "top --writes", "web --listen=127.0.0.1:0",
 	} {
@@ -87,7 +106,11 @@ func (b bench) run(ctx context.Context, versions, rounds int) error {
 		}
 		slices.SortFunc(results, func(x, y result) int { return cmp.Compare(x.took, y.took) })
 		r := results[rounds/2]
-		fmt.Fprintf(os.Stdout, "| `%s` | %.2f s | %.2f s | %d MiB | %d MiB |\n", question, r.took.Seconds(), r.cpu.Seconds(), r.anonymous>>10, r.kib>>10)
+		cells := fmt.Sprintf("%d MiB | %d MiB", r.anonymous>>10, r.kib>>10)
+		if b.link != nil {
+			cells = fmt.Sprintf("%d | %d", r.roundTrips, r.connections)
+		}
+		fmt.Fprintf(os.Stdout, "| `%s` | %.2f s | %.2f s | %s |\n", question, r.took.Seconds(), r.cpu.Seconds(), cells)
 	}
 	return b.writesBesideLog(ctx)
 }
@@ -96,6 +119,8 @@ type result struct {
 	took, cpu time.Duration
 	kib       int64 // resident, with the program's pages once for each process
 	anonymous int64 // without them
+
+	roundTrips, connections int64 // including the server's background work
 }
 
 // start starts a process. stop interrupts it, unless it has exited, and adds what it has used.
@@ -128,6 +153,9 @@ func (r *result) start(cmd *exec.Cmd) (stop func(), err error) {
 // serve calls fn while a server runs.
 func (b bench) serve(ctx context.Context, r *result, fn func(*clientv3.Client) error) error {
 	server := exec.CommandContext(ctx, b.program, "--data-dir="+b.dir+"/data", "--listen-client-urls="+b.endpoint(), "--history-retention="+retention.String())
+	if b.datastore != "" {
+		server.Args = append(server.Args, "--datastore="+b.datastore)
+	}
 	stop, err := r.start(server)
 	if err != nil {
 		return err
@@ -154,6 +182,11 @@ func (b bench) measure(ctx context.Context, args []string) (r result, err error)
 		out, err := cmd.StdoutPipe()
 		if err != nil {
 			return err
+		}
+		if b.link != nil {
+			b.link.RoundTrips.Store(0)
+			b.link.Connections.Store(0)
+			defer func() { r.roundTrips, r.connections = b.link.RoundTrips.Load(), b.link.Connections.Load() }()
 		}
 		began := time.Now()
 		stop, err := r.start(cmd)

@@ -1,0 +1,50 @@
+package inspect_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/aged"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// TestHistoryRoundTrips: a question takes a few round trips to the database, not a few for each pack.
+func TestHistoryRoundTrips(t *testing.T) {
+	t.Parallel()
+	database, dir, cfg := pgtest.ForTest(t), testaid.ShortDir(t), embed.DefaultConfig()
+	cfg.Datastore, cfg.HistoryRetention = database.URL("postgres"), 30*time.Hour
+	cfg.ListenClientURLs, cfg.Logger = []string{"unix://" + dir + "/k.sock"}, testaid.NoLog()
+	testaid.Must(t, clitest.ErrOf(aged.Generate(t.Context(), cfg, aged.Small)))
+	link, err := aged.NewLink(dir, filepath.Join(database.Dir(), ".s.PGSQL."+database.Port()), 0)
+	testaid.Must(t, err)
+	t.Cleanup(func() { testaid.Must(t, link.Close()) })
+	from := " --from=" + clitest.NewServer(t, "--history-retention=30h", "--datastore="+database.URL("postgres", "host="+dir)).Endpoint
+	for _, c := range []struct {
+		question, answer string
+		most             int64
+	}{
+		{"log --summary -n " + aged.Namespace, "kubectl-edit", 1},
+		{"undelete ns/" + aged.Deleted, "app-9", 1},
+		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 1},
+	} {
+		var trips int64
+		for range 5 { // the server's housekeeping, or renewing the connection, may add some
+			link.HistoryTrips.Store(0)
+			if stdout, stderr, _ := clitest.Run(t, nil, strings.Fields(c.question+from)...); !strings.Contains(stdout, c.answer) {
+				t.Fatalf("%s:\n%s%s", c.question, stdout, stderr)
+			}
+			trips = link.HistoryTrips.Load()
+			if trips <= c.most {
+				break
+			}
+		}
+		if trips == 0 || trips > c.most {
+			t.Errorf("%s takes %d round trips, want at most %d", c.question, trips, c.most)
+		}
+	}
+}
