@@ -33,7 +33,7 @@ func (a *answer) sendUnkept(ctx context.Context, packs []*pack.Pack) error {
 		var keys []pack.Range
 		err := p.Tallies(func(t pack.Tally) {
 			dir := t.Key[:strings.LastIndexByte(t.Key, '/')+1]
-			if t.Revision <= a.Until && !sent[dir] && kubemeta.MayBeHeartbeat([]byte(t.Key)) && a.touches(dir) {
+			if a.hidden < t.Revision && t.Revision <= a.Until && !sent[dir] && kubemeta.MayBeHeartbeat([]byte(t.Key)) && a.touches(dir) {
 				dirs[t.Key] = dir
 				keys = append(keys, pack.Range{From: t.Key, End: t.Key + "\x00"})
 			}

@@ -148,7 +148,7 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		}
 	}
 	var payload []byte
-	noise, unpacked := a.newNoise(c, freed.Compacted), int64(0)
+	noise, unpacked := a.newNoise(c), int64(0)
 	for len(seqs) > 0 {
 		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), recordsPerRead)])
 		if err != nil {
@@ -157,6 +157,9 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		seqs = seqs[min(len(seqs), recordsPerRead)-len(rest):]
 		for i := range records {
 			r := &records[i]
+			if !events && noise.repeats(r) {
+				continue // it stays missing, so verify looks for it
+			}
 			delete(missing, r.Seq)
 			switch {
 			case r.Kind != eventlog.KindPut && r.Kind != eventlog.KindDelete:

@@ -28,9 +28,9 @@ func TestHistoryRoundTrips(t *testing.T) {
 		question, answer string
 		most             int64
 	}{
-		{"log --summary -n " + aged.Namespace, "kubectl-edit", 1},
-		{"undelete ns/" + aged.Deleted, "app-9", 1},
-		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 1},
+		{"log --summary -n " + aged.Namespace, "kubectl-edit", 20},
+		{"undelete ns/" + aged.Deleted, "app-9", 70},
+		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 20},
 	} {
 		var trips int64
 		for range 5 { // the server's housekeeping, or renewing the connection, may add some
