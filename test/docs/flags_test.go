@@ -17,7 +17,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "undo", "web",
+var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "purge", "undo", "web",
 	"tenant", "tenant create", "tenant list", "tenant backup", "tenant restore", "tenant move", "tenant resume", "tenant delete", "kine", "token", "version",
 	"status", "member", "member list", "member remove", "member leave"}
 
@@ -93,7 +93,7 @@ var (
 	variable = regexp.MustCompile(`\bKEELSON_([A-Z0-9_]*[A-Z0-9])\b`)
 	// invoked matches a keelson command and its flags; the command may have several
 	// words.
-	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|reset|migrate|import|export|verify|check|repair|get|ls|top|log|diff|undelete|undo|web|tenant|create|list|backup|move|resume|delete|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
+	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|reset|migrate|import|export|verify|check|repair|get|ls|top|log|diff|undelete|undo|purge|web|tenant|create|list|backup|move|resume|delete|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
 )
 
 // flagsOf returns the flags that the help of a command lists, and the help.

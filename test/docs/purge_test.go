@@ -19,8 +19,10 @@ func TestPurgePage(t *testing.T) {
 	m.Run(`for value in leaked rotated; do etcdctl put "$PREFIX"secrets/shop/db $value; done`)
 	out := m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop --dry-run"))
 	out += m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop") + " --yes")
+	out += m.Run(page.Take(t, "Purging past versions", "keelson purge secrets -A") + " --yes")
+	out += m.Run(page.Take(t, "What it erases", "keelson status"))
 	out += m.Run("keelson log secret/db -n shop")
-	if !testaid.Shows(t, out, "Dry run", "Purged.", "1 version purged") {
+	if !testaid.Shows(t, out, "Dry run", "Purged.", "1 version purged", "~purged values") {
 		t.Error(out)
 	}
 	testaid.Must(t, server.Stop())
