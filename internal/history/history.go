@@ -67,6 +67,16 @@ func Answer(ctx context.Context, h *pack.History, r *historypb.VersionsRequest, 
 	return a.byPick(ctx, packs)
 }
 
+// Gaps returns the messages for the gaps that end after a revision.
+func Gaps(gaps []pack.Gap, oldest int64) (messages []*historypb.Gap) {
+	for _, g := range gaps {
+		if g.Until > oldest {
+			messages = append(messages, &historypb.Gap{After: g.After, Until: g.Until, Began: g.Began, Ended: g.Ended})
+		}
+	}
+	return messages
+}
+
 // RangesOf returns the keys of a request.
 func RangesOf(wanted []*historypb.Range) pack.Ranges {
 	ranges := make([]pack.Range, len(wanted))

@@ -5,16 +5,19 @@
 // history first gives up intermediate versions of noisy keys (thin.go). The oldest segments are
 // dropped by age, and if they must go earlier for lack of space, that is recorded (loss.go).
 //
-//	dropped │ segment 4 │ gap │ segment 7 │ segment 8 │ log
-//	                          └ oldest                └ compact revision
+//	dropped │ segment 4 │ break │ segment 7 │ segment 8 │ log
+//	                            └ oldest                └ compact revision
 //
 // Consecutive segments and the log together have what the log would have if the compaction at
 // revision oldest had been the last. After a crash some versions may be in two segments, or in
 // a segment and in the log.
 //
-// Invariant: if the log has deleted a version that no segment has, the next segment skips a
-// number, and no View reaches back across that gap. Errors never delete segments: those before
-// a gap expire like all others.
+// A jump of the revision deletes no version, so the chain of segments continues across it, and a note
+// records the gap (gap.go). A restore cuts the chain back to the restored state (carry.go).
+//
+// Invariant: if the log has deleted a version that no segment has, the next segment skips
+// numbers, and no View reaches back across that break: any earlier state may have had that
+// version. Errors never delete segments: those before a break expire like all others.
 package archive
 
 import (
@@ -27,6 +30,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 )
 
@@ -101,11 +105,12 @@ type Archive struct {
 
 // progress is what an Archive knows beyond its blobs.
 type progress struct {
-	active  bool      // a history is being kept
-	opened  *Opened   // data that has not been compared with the segments yet
-	gap     bool      // the next segment does not follow the last one
-	last    segment   // the newest one, even if it has disappeared
-	unsaved []unsaved // in order
+	active  bool       // a history is being kept
+	opened  *Opened    // data that has not been compared with the segments yet
+	jumps   []pack.Gap // that the log had when it was loaded
+	broken  bool       // the next segment does not follow the last one
+	last    segment    // the newest one, even if it has disappeared
+	unsaved []unsaved  // in order
 
 	purges purge.List
 
@@ -117,6 +122,7 @@ type progress struct {
 type unsaved struct {
 	segment
 	data []byte
+	gaps []gapNote
 }
 
 // Stats are figures for metrics.

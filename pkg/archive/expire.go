@@ -22,11 +22,11 @@ func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 			return
 		}
 	} else if err == nil {
-		var losses []string
+		names := c.gapNames(math.MaxInt64)
 		for _, l := range c.losses {
-			losses = append(losses, l.name())
+			names = append(names, l.name())
 		}
-		err = remove(ctx, blobs, slices.Concat(c.replaced, c.segments), c.notes, losses...)
+		err = remove(ctx, blobs, slices.Concat(c.replaced, c.segments), c.notes, names...)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -74,8 +74,8 @@ func (a *Archive) tidy(ctx context.Context) {
 		}
 		return // the next Save says why
 	}
-	// A gap must be on disk before the revision has caught up with the history of other data.
-	if a.active && a.gap && len(c.segments) > 0 && !a.opt.Shared && a.put(ctx, nil, a.base) == nil {
+	// A break must be on disk before the revision has caught up with the history of other data.
+	if a.active && a.broken && len(c.segments) > 0 && !a.opt.Shared && a.put(ctx, nil, a.base) == nil {
 		a.finished = a.last.number
 	}
 	if a.opt.Shared { // another server may be about to make room
@@ -116,12 +116,14 @@ func (a *Archive) expire(ctx context.Context, c contents, bySize bool) {
 	}
 	dropped, kept := c.segments[:first], c.segments[first:]
 	obsolete := a.obsolete(c)
+	var gaps []string
 	if first > 0 {
 		last := dropped[first-1]
+		gaps = c.gapNames(last.number)
 		a.noteLoss(ctx, c, last, disk)
 		obsolete = append(obsolete, slices.DeleteFunc(slices.Clone(c.replaced), func(s segment) bool { return s.number > last.number })...)
 	}
-	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), a.reviewLoss(ctx, c)...)
+	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), append(gaps, a.reviewLoss(ctx, c)...)...)
 	jobs.Report(ctx, jobs.HistoryCleanup, err)
 	if err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
@@ -141,10 +143,12 @@ func (a *Archive) setStats(kept []segment) {
 
 // remove deletes the oldest segments first and the notes last, so that an interruption leaves
 // a valid history.
-func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note, names ...string) error {
+func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note, others ...string) error {
+	var names []string
 	for _, s := range segments {
 		names = append(names, s.name())
 	}
+	names = append(names, others...)
 	for _, n := range notes {
 		names = append(names, n.name())
 	}

@@ -2,8 +2,11 @@ package archive
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/format/pack"
 )
 
 // Opened describes data as it was loaded.
@@ -16,12 +19,17 @@ type Opened struct {
 	// Intact reports whether the log still has every version that a compaction at an earlier
 	// revision would have left.
 	Intact func(revision int64) bool
+
+	// Jumps are where the log still shows that the revision was raised. Previous is the compact
+	// revision before the first of them.
+	Jumps    []pack.Gap
+	Previous int64
 }
 
 // Begin is Open for a caller that knows that the log has deleted nothing of an unfinished
 // compaction.
 func (a *Archive) Begin(ctx context.Context, revision, compacted int64, done bool) {
-	a.Open(ctx, Opened{revision, compacted, done, func(int64) bool { return true }})
+	a.Open(ctx, Opened{Revision: revision, Compacted: compacted, Done: done, Intact: func(int64) bool { return true }})
 }
 
 // Open is called before Save, each time the data is loaded.
@@ -29,6 +37,10 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	a.mu.Lock()
 	defer a.unlock()
 	a.opened, a.base = &data, max(data.Compacted, 0)
+	a.jumps = slices.Clone(data.Jumps)
+	for i, g := range a.jumps {
+		a.jumps[i].Ended = max(g.Began, a.now().Unix())
+	}
 	if !data.Done {
 		a.interrupted = data.Compacted
 	}
@@ -83,12 +95,12 @@ func (a *Archive) dropReplaced(ctx context.Context, c *contents) error {
 		return err
 	}
 	a.opt.Logger.WithField("revision", a.base).Warn("the history restarts at this revision: the data is older than the history, as after a restore")
-	err = remove(ctx, a.blobs, slices.Concat(c.replaced, c.segments), nil)
-	c.replaced, c.segments = nil, nil
+	err = remove(ctx, a.blobs, slices.Concat(c.replaced, c.segments), nil, c.gapNames(math.MaxInt64)...)
+	c.replaced, c.segments, c.gaps = nil, nil, nil
 	return err
 }
 
-// compare looks for a gap between the segments and data that was just loaded.
+// compare looks for a break between the segments and data that was just loaded.
 func (a *Archive) compare(c contents, data Opened) {
 	newest, finished := c.newest(), max(c.finished(), a.finished)
 	if len(c.notes) == 0 { // older releases write none
@@ -98,6 +110,9 @@ func (a *Archive) compare(c contents, data Opened) {
 	why := ""
 	switch {
 	case len(c.segments) == 0:
+		if len(data.Jumps) > 0 && data.Intact(data.Previous) {
+			a.base = data.Previous
+		}
 	case newest.through > data.Revision && !a.opt.Replicated && !a.opt.Shared:
 		why = "the data is older than the history, as after a restore"
 		a.last.through = 0 // of other data
@@ -105,12 +120,12 @@ func (a *Archive) compare(c contents, data Opened) {
 		why = "its newest segments are missing"
 	case newest.through < data.Compacted && (data.Done || !data.Intact(newest.through)),
 		newest.through == data.Compacted && data.Done && newest.number > finished && !a.opt.Shared:
-		why = "it lacks versions that the data no longer has: the node received the leader's database, the revision was raised, or a compaction was not recorded"
-	case !a.gap:
+		why = "it lacks versions that the data no longer has: the node received the leader's database, or a compaction was not recorded"
+	case !a.broken:
 		a.base = min(a.base, newest.through) // the log still has the rest
 	}
 	if why != "" {
-		a.gap = true
+		a.broken = true
 		a.opt.Logger.WithField("revision", a.base).Warn("the history restarts at this revision: " + why)
 	}
 }

@@ -58,7 +58,7 @@ func (v *View) newReader(ctx context.Context) *reader {
 			if data, err = v.get(ctx, s); err != nil { // it may be in memory, on a standby, or split into rows
 				return nil, err
 			}
-			whole = unsaved{s, data}
+			whole = unsaved{segment: s, data: data}
 		}
 		return sliceOf(whole.data, offset, length), nil
 	}

@@ -26,7 +26,7 @@ type Log interface {
 // Freed lists versions of keys that the log is about to delete.
 type Freed struct {
 	Compacted int64   // the compaction that frees them
-	Seqs      []int64 // if the log has lost one of these and no segment has it, that is a gap
+	Seqs      []int64 // if the log has lost one of these and no segment has it, that is a break
 	Noise     []int64 // records that may be missing: see IsNoise
 	Complete  bool    // the compaction frees no further versions
 }
@@ -58,7 +58,7 @@ func (a *Archive) Finish(ctx context.Context, compacted int64) {
 }
 
 // Save stores versions. On return the log may delete them, unless ctx has ended: they are kept,
-// or the history has a gap. The caller calls done once the log has deleted them, so that other
+// or the history has a break. The caller calls done once the log has deleted them, so that other
 // servers do not store them again.
 func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) {
 	if !a.Active() {
@@ -115,19 +115,19 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 	}
 	if err != nil {
 		// While the history is already interrupted, waiting would delay every compaction.
-		final := a.said["gap"] || space.IsFull(err) || errors.Is(err, errNotKept) || errors.Is(err, eventlog.ErrCorrupt)
+		final := a.said["break"] || space.IsFull(err) || errors.Is(err, errNotKept) || errors.Is(err, eventlog.ErrCorrupt)
 		if !final && (waited < patience || waited < outagePatience && a.opt.Shared) {
 			if a.once("retry") {
 				a.opt.Logger.WithError(err).Warn("the history cannot be written; compacted versions stay in the datastore while keelson tries again")
 			}
 			return err
 		}
-		if a.once("gap") {
+		if a.once("break") {
 			a.opt.Logger.WithError(err).WithField("revision", freed.Compacted).Error("compacted versions could not be kept, so the history restarts at this revision; clients are not affected")
 		}
-		a.gap, a.base = true, max(a.base, freed.Compacted)
+		a.broken, a.base = true, max(a.base, freed.Compacted)
 		if a.opened != nil || a.put(ctx, nil, freed.Compacted) != nil {
-			return nil // the next segment records the gap
+			return nil // the next segment records the break
 		}
 	}
 	if freed.Complete {
@@ -189,8 +189,8 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 			unpacked = 0
 		}
 	}
-	// Even a compaction that frees nothing needs a segment, or it would look like a gap.
-	if a.gap || a.last.number == 0 || a.last.through < freed.Compacted {
+	// Even a compaction that frees nothing needs a segment, or it would look like a break.
+	if a.broken || a.last.number == 0 || a.last.through < freed.Compacted {
 		return a.put(ctx, nil, freed.Compacted)
 	}
 	return nil
@@ -263,27 +263,28 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 		}
 	}
 	s := segment{number: a.last.number + 1, after: a.last.through, written: a.now().Unix(), bytes: int64(len(data))}
-	if a.gap || a.last.through < a.base {
-		s.number, s.after = s.number+1, max(s.after, a.base)
+	if a.broken || a.last.through < a.base {
+		s.number, s.after = s.number+spareNumbers, max(s.after, a.base)
 	}
 	s.through = max(s.after, compacted)
+	u := unsaved{s, data, s.crosses(a.jumps)}
 	err := a.flush(ctx)
 	if err == nil {
-		err = a.write(ctx, s.name(), data)
+		err = a.writeSegment(ctx, u)
 	}
 	switch {
 	case err == nil && len(payload) > 0:
-		delete(a.said, "gap")
+		delete(a.said, "break")
 		delete(a.said, "retry")
 	case err == nil:
 	case a.opt.Shared || ctx.Err() != nil || space.IsFull(err):
 		return fmt.Errorf("write a segment: %w", err)
 	default:
-		if err := a.queue(unsaved{s, data}, err); err != nil {
+		if err := a.queue(u, err); err != nil {
 			return err
 		}
 	}
-	a.gap, a.last, a.stamps[s] = false, s, wallclock.Mark(time.Unix(s.written, 0))
+	a.broken, a.last, a.stamps[s] = false, s, wallclock.Mark(time.Unix(s.written, 0))
 	return nil
 }
 
@@ -306,7 +307,7 @@ func (a *Archive) queue(u unsaved, cause error) error {
 // flush writes the segments that wait in memory.
 func (a *Archive) flush(ctx context.Context) error {
 	for len(a.unsaved) > 0 {
-		if err := a.write(ctx, a.unsaved[0].name(), a.unsaved[0].data); err != nil {
+		if err := a.writeSegment(ctx, a.unsaved[0]); err != nil {
 			return err
 		}
 		if a.unsaved = a.unsaved[1:]; len(a.unsaved) == 0 {
@@ -315,6 +316,15 @@ func (a *Archive) flush(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (a *Archive) writeSegment(ctx context.Context, u unsaved) error {
+	for _, g := range u.gaps {
+		if err := a.write(ctx, g.name(), []byte("\n")); err != nil {
+			return err
+		}
+	}
+	return a.write(ctx, u.name(), u.data)
 }
 
 // write stores a blob. On a full disk, the oldest segments give way.

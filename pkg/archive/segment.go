@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/keelson-io/keelson/internal/format/purge"
 )
 
 // segmentBytes is about how much a plain segment has before it is compressed. Package segment has the
@@ -73,6 +71,7 @@ type contents struct {
 	segments []segment // in order
 	replaced []segment // by a pack among segments; in order
 	losses   []loss
+	gaps     []gapNote
 	notes    []note
 	assumed  bool // notes has one that is not stored yet
 }
@@ -90,6 +89,8 @@ func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 			c.notes = append(c.notes, n)
 		} else if l, ok := parseLoss(name); ok {
 			c.losses = append(c.losses, l)
+		} else if g, ok := parseGap(name); ok {
+			c.gaps = append(c.gaps, g)
 		}
 	}
 	sortSegments(all)
@@ -109,6 +110,7 @@ func (c contents) with(more []unsaved) contents {
 	for _, u := range more {
 		if !slices.Contains(c.segments, u.segment) {
 			c.segments = append(c.segments, u.segment)
+			c.gaps = append(c.gaps, u.gaps...)
 		}
 	}
 	sortSegments(c.segments)
@@ -137,49 +139,3 @@ func chain(segments []segment) []segment {
 	}
 	return segments[first:]
 }
-
-// View is what an archive has at one moment.
-type View struct {
-	blobs     Blobs
-	segments  []segment
-	unsaved   []unsaved
-	oldest    int64
-	compacted int64
-	gap       bool
-	indexed   map[segment]*spooled // plain segments as packs
-	purges    purge.List
-}
-
-// NewView returns what blobs has for data with this compact revision. It changes nothing.
-func NewView(ctx context.Context, blobs Blobs, compacted int64) (*View, error) {
-	c, err := read(ctx, blobs)
-	if err != nil {
-		return nil, err
-	}
-	return c.view(blobs, compacted), nil
-}
-
-func (c contents) view(blobs Blobs, compacted int64) *View {
-	if newest := c.newest(); len(c.segments) == 0 || newest.through < compacted || newest.number < c.finished() {
-		return &View{oldest: compacted, gap: len(c.segments) > 0}
-	}
-	segments := chain(c.segments)
-	gap := len(segments) < len(c.segments)
-	if segments[0].after > compacted { // the data is older than all of them
-		return &View{oldest: compacted, gap: gap}
-	}
-	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted, gap: gap}
-}
-
-func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
-	if i := slices.IndexFunc(v.unsaved, func(u unsaved) bool { return u.segment == s }); i >= 0 {
-		return v.unsaved[i].data, nil
-	}
-	return v.blobs.Get(ctx, s.name())
-}
-
-// Oldest is the compact revision that the data has together with the view.
-func (v *View) Oldest() int64 { return v.oldest }
-
-// AfterGap reports whether NewView has left out segments because later versions are missing.
-func (v *View) AfterGap() bool { return v.gap }

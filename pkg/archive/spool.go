@@ -24,7 +24,7 @@ type spooled struct {
 
 // add adds the pack that build makes.
 func (s *spool) add(build func(values io.Writer) (head []byte, err error)) (_ *spooled, err error) {
-	if s.dir == nil {
+	if s.dir == nil && s.file == nil {
 		var values bytes.Buffer
 		head, err := build(&values)
 		return &spooled{head, io.NewSectionReader(bytes.NewReader(values.Bytes()), 0, int64(values.Len()))}, err

@@ -5,7 +5,57 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 )
+
+// View is what an archive has at one moment.
+type View struct {
+	blobs     Blobs
+	segments  []segment
+	unsaved   []unsaved
+	oldest    int64
+	compacted int64
+	restarted bool
+	gaps      []pack.Gap
+	indexed   map[segment]*spooled // plain segments as packs
+	purges    purge.List
+}
+
+// NewView returns what blobs has for data with this compact revision. It changes nothing.
+func NewView(ctx context.Context, blobs Blobs, compacted int64) (*View, error) {
+	c, err := read(ctx, blobs)
+	if err != nil {
+		return nil, err
+	}
+	return c.view(blobs, compacted), nil
+}
+
+func (c contents) view(blobs Blobs, compacted int64) *View {
+	if newest := c.newest(); len(c.segments) == 0 || newest.through < compacted || newest.number < c.finished() {
+		return &View{oldest: compacted, restarted: len(c.segments) > 0}
+	}
+	segments := chain(c.segments)
+	restarted := len(segments) < len(c.segments)
+	if segments[0].after > compacted { // the data is older than all of them
+		return &View{oldest: compacted, restarted: restarted}
+	}
+	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted, restarted: restarted, gaps: c.gapsOf(segments)}
+}
+
+func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
+	if i := slices.IndexFunc(v.unsaved, func(u unsaved) bool { return u.segment == s }); i >= 0 {
+		return v.unsaved[i].data, nil
+	}
+	return v.blobs.Get(ctx, s.name())
+}
+
+// Oldest is the compact revision that the data has together with the view.
+func (v *View) Oldest() int64 { return v.oldest }
+
+// AfterGap reports whether NewView has left out segments because later versions are missing.
+func (v *View) AfterGap() bool { return v.restarted }
 
 // View returns what is kept for data with this compact revision.
 func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
@@ -22,7 +72,7 @@ func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
 		return nil, err
 	}
 	c = c.with(p.unsaved)
-	if p.gap || p.opened != nil || c.newest().number < p.last.number {
+	if p.broken || p.opened != nil || c.newest().number < p.last.number {
 		return &View{oldest: compacted}, nil
 	}
 	c.segments = slices.DeleteFunc(c.segments, func(s segment) bool { return s.number <= a.damaged.Load() })

@@ -519,7 +519,9 @@ type Revisions struct {
 	// Versions are what a compaction at this revision would have left, if it had been the last.
 	Oldest int64 `protobuf:"varint,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	// The server answers queries.
-	Queries       bool `protobuf:"varint,4,opt,name=queries,proto3" json:"queries,omitempty"`
+	Queries bool `protobuf:"varint,4,opt,name=queries,proto3" json:"queries,omitempty"`
+	// The gaps after oldest, in order. Only for a query, or a request without a range.
+	Gaps          []*Gap `protobuf:"bytes,8,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,6 +582,13 @@ func (x *Revisions) GetQueries() bool {
 		return x.Queries
 	}
 	return false
+}
+
+func (x *Revisions) GetGaps() []*Gap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
 }
 
 type Version struct {
@@ -764,6 +773,78 @@ func (x *Version) GetPurged() bool {
 	return false
 }
 
+// Gap is a span of revisions whose writes are lost, discarded or unknown. The states at after
+// and at until are exact, and no state between them is.
+type Gap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	After int64                  `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	Until int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	// In Unix seconds: the last time known to have the first state, or 0, and the first time
+	// known to have the second.
+	Began         int64 `protobuf:"varint,3,opt,name=began,proto3" json:"began,omitempty"`
+	Ended         int64 `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Gap) Reset() {
+	*x = Gap{}
+	mi := &file_pkg_historypb_history_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Gap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Gap) ProtoMessage() {}
+
+func (x *Gap) ProtoReflect() protoreflect.Message {
+	mi := &file_pkg_historypb_history_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Gap.ProtoReflect.Descriptor instead.
+func (*Gap) Descriptor() ([]byte, []int) {
+	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Gap) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *Gap) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *Gap) GetBegan() int64 {
+	if x != nil {
+		return x.Began
+	}
+	return 0
+}
+
+func (x *Gap) GetEnded() int64 {
+	if x != nil {
+		return x.Ended
+	}
+	return 0
+}
+
 var File_pkg_historypb_history_proto protoreflect.FileDescriptor
 
 const file_pkg_historypb_history_proto_rawDesc = "" +
@@ -815,12 +896,13 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x1d\n" +
 	"\n" +
 	"first_time\x18\x05 \x01(\x03R\tfirstTime\x12\x1b\n" +
-	"\tlast_time\x18\x06 \x01(\x03R\blastTime\"u\n" +
+	"\tlast_time\x18\x06 \x01(\x03R\blastTime\"\xa2\x01\n" +
 	"\tRevisions\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\x03R\acurrent\x12\x1c\n" +
 	"\tcompacted\x18\x02 \x01(\x03R\tcompacted\x12\x16\n" +
 	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\x12\x18\n" +
-	"\aqueries\x18\x04 \x01(\bR\aqueries\"\xd2\x03\n" +
+	"\aqueries\x18\x04 \x01(\bR\aqueries\x12+\n" +
+	"\x04gaps\x18\b \x03(\v2\x17.keelson.history.v1.GapR\x04gaps\"\xd2\x03\n" +
 	"\aVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12!\n" +
@@ -840,7 +922,12 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x06writer\x18\x0f \x01(\fR\x06writer\x12\x12\n" +
 	"\x04size\x18\x10 \x01(\x05R\x04size\x12\x16\n" +
 	"\x06purged\x18\x14 \x01(\bR\x06purgedB\t\n" +
-	"\a_before2b\n" +
+	"\a_before\"]\n" +
+	"\x03Gap\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x03R\x05after\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x12\x14\n" +
+	"\x05began\x18\x03 \x01(\x03R\x05began\x12\x14\n" +
+	"\x05ended\x18\x04 \x01(\x03R\x05ended2b\n" +
 	"\aHistory\x12W\n" +
 	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"
 
@@ -857,7 +944,7 @@ func file_pkg_historypb_history_proto_rawDescGZIP() []byte {
 }
 
 var file_pkg_historypb_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pkg_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_pkg_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pkg_historypb_history_proto_goTypes = []any{
 	(Query_Pick)(0),          // 0: keelson.history.v1.Query.Pick
 	(*VersionsRequest)(nil),  // 1: keelson.history.v1.VersionsRequest
@@ -867,6 +954,7 @@ var file_pkg_historypb_history_proto_goTypes = []any{
 	(*Tally)(nil),            // 5: keelson.history.v1.Tally
 	(*Revisions)(nil),        // 6: keelson.history.v1.Revisions
 	(*Version)(nil),          // 7: keelson.history.v1.Version
+	(*Gap)(nil),              // 8: keelson.history.v1.Gap
 }
 var file_pkg_historypb_history_proto_depIdxs = []int32{
 	3, // 0: keelson.history.v1.VersionsRequest.ranges:type_name -> keelson.history.v1.Range
@@ -875,13 +963,14 @@ var file_pkg_historypb_history_proto_depIdxs = []int32{
 	6, // 3: keelson.history.v1.VersionsResponse.revisions:type_name -> keelson.history.v1.Revisions
 	7, // 4: keelson.history.v1.VersionsResponse.versions:type_name -> keelson.history.v1.Version
 	5, // 5: keelson.history.v1.VersionsResponse.tallies:type_name -> keelson.history.v1.Tally
-	1, // 6: keelson.history.v1.History.Versions:input_type -> keelson.history.v1.VersionsRequest
-	4, // 7: keelson.history.v1.History.Versions:output_type -> keelson.history.v1.VersionsResponse
-	7, // [7:8] is the sub-list for method output_type
-	6, // [6:7] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	8, // 6: keelson.history.v1.Revisions.gaps:type_name -> keelson.history.v1.Gap
+	1, // 7: keelson.history.v1.History.Versions:input_type -> keelson.history.v1.VersionsRequest
+	4, // 8: keelson.history.v1.History.Versions:output_type -> keelson.history.v1.VersionsResponse
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pkg_historypb_history_proto_init() }
@@ -896,7 +985,7 @@ func file_pkg_historypb_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pkg_historypb_history_proto_rawDesc), len(file_pkg_historypb_history_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ type retained struct {
 	Reader          // what clients can see
 	compacted int64 // the compact revision that clients see
 	oldest    int64 // the compact revision including the retained history
+	jumps     jumps
 }
 
 // historyReader reads the History service of an older release, which sends all versions of a
@@ -113,6 +114,7 @@ func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 	l, queries := retained{Reader: s, compacted: s.compacted}, false
 	err := s.callVersions(ctx, &historypb.VersionsRequest{}, func(resp *historypb.VersionsResponse) error {
 		queries = resp.GetRevisions().GetQueries()
+		l.jumps = jumpsOf(resp.GetRevisions().GetGaps())
 		if l.oldest = resp.GetRevisions().GetOldest(); l.oldest == 1 && s.compacted == 0 {
 			l.oldest = 0 // a compaction at revision 1 removes nothing, and no watch reveals it
 		}

@@ -24,6 +24,7 @@ type indexedReader struct {
 	values            *valueStore
 	seed              maphash.Seed
 	gaps              []gap  // in order
+	jumps             jumps  // of the first Reader
 	marks             []mark // in order
 	unkept            []unkept
 	parts             int // number of calls of extend
@@ -68,7 +69,9 @@ func newIndexedReader(aside snapshot.Aside) *indexedReader {
 // load copies the first Reader.
 func (c *indexedReader) load(ctx context.Context, r Reader) error {
 	c.newest, c.compacted = r.Revisions()
-	return r.Versions(ctx, everything(r, &c.unkept), c.add)
+	all := everything(r, &c.unkept)
+	all.Gap = func(g Gap) { c.jumps = append(c.jumps, g) }
+	return r.Versions(ctx, all, c.add)
 }
 
 // add appends a version to its key.
@@ -131,6 +134,7 @@ func (c *indexedReader) read(key string, s storedVersion) (v Version, err error)
 	} else {
 		v.After, v.Until = c.between(s.revision)
 	}
+	c.jumps.mark(&v)
 	if !v.Deleted {
 		v.Value, err = c.value(s.valueRef)
 	}
@@ -172,7 +176,7 @@ func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, f
 	if err := checkRevision(revision, c.newest, c.compacted); err != nil {
 		return err
 	}
-	if err := c.checkGap(sel, revision); err != nil {
+	if err := cmp.Or(c.jumps.check(revision), c.checkGap(sel, revision)); err != nil {
 		return err
 	}
 	c.reportUnkept(sel, revision)
@@ -218,6 +222,7 @@ func (c *indexedReader) Versions(ctx context.Context, sel Selection, fn func(*Ve
 		key string
 		n   int // of its versions
 	}
+	c.jumps.report(sel)
 	var all []one
 	if err := c.each(sel, func(key string) error {
 		for n := range c.versions[key] {

@@ -158,6 +158,9 @@ type Selection struct {
 	// only counted, such as the Events of a namespace. The answer is incomplete for their keys.
 	Unkept func(directory string, before int64)
 
+	// Gap, if set, is called by Reader.Versions with each gap of a retained history, in order, before any version.
+	Gap func(Gap)
+
 	// The rest lets Reader.Versions skip versions. A source without an index returns them anyway.
 	Pick      Pick
 	Since     time.Time // earlier ones are not needed

@@ -29,7 +29,7 @@ func (r *queryReader) Live(ctx context.Context, sel Selection, revision int64, f
 	if revision == 0 || revision >= r.compacted {
 		return r.Reader.Live(ctx, sel, revision, fn)
 	}
-	if err := checkRevision(revision, r.compacted, r.oldest); err != nil {
+	if err := cmp.Or(checkRevision(revision, r.compacted, r.oldest), r.jumps.check(revision)); err != nil {
 		return err
 	}
 	if err := r.reportUnkept(ctx, sel, &historypb.Query{Pick: historypb.Query_STATE, Until: revision}); err != nil {
@@ -54,6 +54,7 @@ func (r *queryReader) Live(ctx context.Context, sel Selection, revision int64, f
 
 // Versions implements Reader. All versions come in order of revision.
 func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
+	r.jumps.report(sel)
 	newest, _ := r.Revisions()
 	q := &historypb.Query{
 		Pick: historypb.Query_Pick(sel.Pick), After: sel.After, Until: newest, Oldest: r.oldest,
@@ -103,6 +104,7 @@ func (r *queryReader) ask(ctx context.Context, sel Selection, q *historypb.Query
 		if _, ok := sel.find(v.Key); !ok {
 			return nil
 		}
+		r.jumps.mark(v)
 		return fn(v)
 	})
 }

@@ -96,15 +96,17 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 	}
 	var hidden int64 // versions up to here belong to an earlier tenant
 	queries, canQuery := g.Store.(historyQuerier)
+	var gaps []pack.Gap
 	begin := func(p store.Past) error {
 		if created := g.Store.Auth().Limits(auth.UserOf(ctx)).Created; created <= p.Revision {
 			hidden, p.Oldest = created, max(p.Oldest, created)
 		}
-		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest, Queries: canQuery}})
+		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest, Queries: canQuery, Gaps: history.Gaps(gaps, p.Oldest)}})
 	}
-	if canQuery && r.Query != nil {
+	if canQuery && (r.Query != nil || len(keys) == 0) {
 		return historyStatus(ctx, queries.QueryHistory(ctx, func(h *pack.History) error {
-			if err := begin(store.Past{Revision: h.Current, Compacted: h.Compacted, Oldest: h.Oldest}); err != nil {
+			gaps = h.Gaps
+			if err := begin(store.Past{Revision: h.Current, Compacted: h.Compacted, Oldest: h.Oldest}); err != nil || r.Query == nil {
 				return err
 			}
 			return history.Answer(ctx, h, r, hidden, send)

@@ -6,19 +6,46 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
+// loader applies the records of a log to a state, and notes where the revision was raised.
+type loader struct {
+	*state
+	jumps    []pack.Gap
+	previous int64 // the compact revision before the first jump
+	deleted  bool  // records are missing since the last one with a revision
+}
+
+func (l *loader) load(r *eventlog.Record) error {
+	l.deleted = l.deleted || r.Seq != l.seq+1
+	reached, next := max(l.revision, l.compacted), r.Revision.Main
+	// A repair deletes damaged keys at the new revision, before its mark.
+	raises := r.Kind == eventlog.KindCompact && next > reached || r.Kind == eventlog.KindDelete && next-reached >= bump.Restore
+	if raises && !l.deleted && reached > 1 {
+		if l.jumps == nil {
+			l.previous = max(l.compacted, 0)
+		}
+		l.jumps = append(l.jumps, pack.Gap{After: reached, Until: next, Began: l.time})
+	}
+	l.deleted = l.deleted && next == 0
+	return l.apply(r)
+}
+
 // opened describes a state that was just loaded, and not trimmed yet, to the archive.
-func (st *state) opened() archive.Opened {
-	loaded := *st
-	return archive.Opened{Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Intact: loaded.intact}
+func (l *loader) opened() archive.Opened {
+	st := *l.state
+	return archive.Opened{
+		Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Jumps: l.jumps, Previous: l.previous,
+		Intact: func(since int64) bool { return st.intact(since, l.jumps) },
+	}
 }
 
 // intact reports whether the index still has all that a compaction at revision since would have
-// left: every later revision, and the version that each of them replaced.
-func (st *state) intact(since int64) bool {
+// left: every later revision outside the jumps, and the version that each of them replaced.
+func (st *state) intact(since int64, jumps []pack.Gap) bool {
 	revisions, whole := make(map[int64]bool), true
 	st.ascend(newSpan([]byte{0}, []byte{0}), 0, func(e *entry) bool {
 		var before *version
@@ -33,8 +60,14 @@ func (st *state) intact(since int64) bool {
 		}
 		return whole
 	})
-	missing := st.compacted - max(since, 1) - int64(len(revisions)) // revision 1 has no record
-	return whole && (missing <= 0 || missing%bump.Lazy == 0)
+	expected := st.compacted - max(since, 1) // revision 1 has no record
+	for _, g := range jumps {
+		if g.After >= since && g.Until <= st.compacted {
+			expected -= g.Until - g.After
+			delete(revisions, g.Until)
+		}
+	}
+	return whole && int64(len(revisions)) >= expected
 }
 
 // Oldest returns the revision and time of the oldest version of any key that the log has. The

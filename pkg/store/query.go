@@ -34,7 +34,7 @@ func (s *Store) QueryHistory(ctx context.Context, fn func(*pack.History) error) 
 	}
 	packs, done := kept.OpenPacks(ctx)
 	defer done()
-	h.Packs, h.Oldest = packs, max(kept.Oldest(), 0)
+	h.Packs, h.Oldest, h.Gaps = packs, max(kept.Oldest(), 0), kept.Gaps()
 	err = fn(h)
 	s.opt.Archive.Damaged(ctx, err)
 	return err

@@ -193,7 +193,8 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	}
 	st := newState()
 	st = st.edit()
-	head, err := log.Load(ctx, st.apply)
+	loading := loader{state: &st}
+	head, err := log.Load(ctx, loading.load)
 	if err != nil {
 		return nil, fmt.Errorf("loading the log: %w", err)
 	}
@@ -222,7 +223,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact
 	if opt.Archive != nil {
-		opt.Archive.Open(ctx, st.opened())
+		opt.Archive.Open(ctx, loading.opened())
 		s.deleter.archive = opt.Archive
 		s.deleter.sync = func(ctx context.Context) error { return s.Sync(ctx, s.Position()) }
 	}

@@ -47,7 +47,7 @@ type Job struct {
 	Result Result
 }
 
-// Result is what Run has decided and done. It is set before the copy, except for Seed.
+// Result is what Run has decided and done. It is set before the copy, except for Seed and HistoryLost.
 type Result struct {
 	Revision int64
 	Record   lineage.Record
@@ -56,6 +56,8 @@ type Result struct {
 	Repeated   bool  // the other nodes may have been restored already, at a lower revision
 	Unreserved error // why the backup has no note of a cluster's revision, which a later restore may then repeat
 	Unrecorded error // why a location lacks Record until the server stores it
+
+	HistoryLost error // why the retained history does not continue
 }
 
 // Source is an open backup.

@@ -39,6 +39,13 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 	if j.DryRun {
 		return transfer(src, sink)
 	}
+	history := j.carryHistory(ctx, from)
+	if history != nil {
+		defer history.Close()
+		if !j.SeveralNodes() { // their logs must be identical
+			src = dated{src, history}
+		}
+	}
 	withdraw := j.record(ctx) // first, or a crash could leave restored data without its notices
 	if err := transfer(src, sink); err != nil {
 		withdraw()
@@ -49,7 +56,11 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 			return advice.Tag(err, ErrUnfinished)
 		}
 	}
-	return j.markDirectory(ctx)
+	err = j.markDirectory(ctx)
+	if history != nil {
+		j.Result.HistoryLost = history.Install(ctx, j.To.History())
+	}
+	return err
 }
 
 // identify names the data, which lets it take over the continuous backup, and prepares its record.

@@ -82,6 +82,7 @@ func newLog(environ []string) *cobra.Command {
 		}
 		selection, list := what.Selection(), l.printVersions
 		selection.Since, selection.Until = since, until
+		l.gaps.Collect(&selection)
 		if *summary {
 			list = l.printSummary
 		}
@@ -127,6 +128,7 @@ type logger struct {
 	noStatus bool
 	by       writers.Names
 	printed  int
+	gaps     objects.GapLines
 }
 
 const (
@@ -145,10 +147,8 @@ func (l *logger) fields() int {
 
 func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.Selection) (stored bool, err error) {
 	parts := 0
-	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*objects.LogLine) error {
-		lines = slices.DeleteFunc(lines, func(line *objects.LogLine) bool { return len(l.by) > 0 && !l.by.Match(line.By...) })
+	write := func(lines []*objects.LogLine) error {
 		parts++
-		l.printed += len(lines)
 		if l.format == "json" {
 			return printJSONLines(l.cmd.OutOrStdout(), lines)
 		}
@@ -161,7 +161,24 @@ func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.S
 			fmt.Fprintln(out, strings.Join(line.Cells(l.fields()), "\t"))
 		}
 		return errors.Join(out.Flush(), buffer.Flush())
+	}
+	var held []*objects.LogLine // a gap may follow them, and must share their columns
+	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*objects.LogLine) error {
+		for _, line := range lines {
+			if len(l.by) == 0 || l.by.Match(line.By...) {
+				held = append(append(held, l.gaps.Before(line.Revision)...), line)
+				l.printed++
+			}
+		}
+		if len(l.gaps) > 0 && len(held) < screenLines {
+			return nil
+		}
+		lines, held = held, nil
+		return write(lines)
 	})
+	if err == nil && len(l.gaps) > 0 {
+		err = write(append(held, l.gaps...))
+	}
 	if parts > 0 && errors.Is(err, rpctypes.ErrCompacted) { // starting over would repeat lines
 		return stored, errors.New("the start of the history expired while it was read, so the output is incomplete: try again, or use --since")
 	}
@@ -180,12 +197,15 @@ func (l *logger) printSummary(ctx context.Context, all *objects.Store, s past.Se
 	var rest string
 	switch l.format {
 	case "json":
-		return stored, printJSONLines(l.cmd.OutOrStdout(), lines)
+		return stored, errors.Join(printJSONLines(l.cmd.OutOrStdout(), l.gaps), printJSONLines(l.cmd.OutOrStdout(), lines))
 	case "":
 		lines, rest = objects.Abridge(lines, routineLines)
 	}
 	out := newColumns(l.cmd.OutOrStdout())
 	fmt.Fprintln(out, logHeader)
+	for _, gap := range l.gaps {
+		fmt.Fprintln(out, strings.Join(gap.Cells(0), "\t"))
+	}
 	for i, a := range lines {
 		if a.Routine && (i == 0 || !lines[i-1].Routine) {
 			fmt.Fprintln(out, "\nControllers, the busiest first:")

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -100,6 +101,9 @@ func (t *top) start(ctx context.Context, all *objects.Store) (int64, error) {
 			cli.Notef(t.cmd, "%s, which is after --since, so earlier changes are not counted", all.HistoryStart())
 		}
 		return max(oldest, 1), nil
+	}
+	if errors.Is(err, past.ErrGap) { // it has no writes to count
+		return revision, nil
 	}
 	return revision, err
 }

@@ -131,7 +131,7 @@ func checkLocation(cmd *cobra.Command, at cli.Location) (*check.Report, error) {
 func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	view, err := archive.NewView(ctx, blobs, r.Compacted)
 	if err == nil {
-		if view.AfterGap() { // not damage: a restore or an unfinished compaction also leaves one
+		if view.AfterGap() { // not damage: an unfinished compaction also leaves one
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the history has a gap, so versions that were replaced or deleted up to revision %d cannot be read; "+
 				"current keys are not affected. If a compaction was in progress, check again after a server has finished it", view.Oldest()))
 		}

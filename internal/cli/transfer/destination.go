@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -19,7 +20,7 @@ import (
 
 // warnOfLosses says what --force is about to lose besides keys. revision is that of the new
 // data. It is silent about what it cannot read, because replaced data is often damaged.
-func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old, revision int64) {
+func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old, revision int64, ofHistory string) {
 	if to.Kind != cli.KindData {
 		return
 	}
@@ -29,7 +30,13 @@ func warnOfLosses(ctx context.Context, cmd *cobra.Command, to cli.Location, old,
 			old, revision, max(bump.ByClock(), old+1))
 	}
 	if hasHistory(ctx, to) {
-		cli.Warnf(cmd, "--force deletes the retained history of %s, which no snapshot contains", to)
+		cli.Warnf(cmd, "--force deletes the retained history of %s, %s", to, ofHistory)
+	}
+}
+
+func warnIfHistoryLost(cmd *cobra.Command, result restore.Result) {
+	if result.HistoryLost != nil {
+		cli.Warnf(cmd, "the retained history starts again: %v", result.HistoryLost)
 	}
 }
 

@@ -92,7 +92,7 @@ func newImport(environ []string) *cobra.Command {
 		if flags.force {
 			old = inspectReplaced(ctx, cmd, to)
 			warnIfMember(cmd, to.Directory())
-			warnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision)
+			warnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision, "which no snapshot contains")
 		}
 		if flags.dryRun {
 			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), wouldRefuse(refused))

@@ -62,7 +62,7 @@ func newRepair(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if blobs := at.Data.History(); blobs != nil && report.Raised == 0 { // otherwise the history restarts
+		if blobs := at.Data.History(); blobs != nil && report.Raised == 0 { // otherwise a server must first finish the compaction
 			checkHistory(ctx, blobs, report.Result)
 		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), report)

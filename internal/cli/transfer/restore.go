@@ -227,5 +227,6 @@ func (r *recovery) write(ctx context.Context, b *chosen) error {
 	case r.Result.Unrecorded != nil:
 		cli.Warnf(r.cmd, "the backup location learns of this %s only once the server runs: %v", r.cmd.Name(), r.Result.Unrecorded)
 	}
+	warnIfHistoryLost(r.cmd, r.Result)
 	return nil
 }

@@ -39,6 +39,8 @@ func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 		say("Replaces", fmt.Sprintf("%s (%s)", r.to, cmp.Or(r.old.obstacle, fmt.Sprint("revision ", r.old.Revision))))
 		say("Loses", r.losses(ctx, b))
 		switch history := hasHistory(ctx, r.to); {
+		case history && !r.reset && r.foreign == "":
+			say("History", "is kept up to the restored state")
 		case history && r.kept != "" && r.to.Directory() != "":
 			say("History", "starts again; log and undelete read the old one with --from=COPY")
 		case history:

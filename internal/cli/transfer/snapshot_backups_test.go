@@ -38,7 +38,7 @@ func TestAdvisedBumpWithUnsetClock(t *testing.T) {
 		var out strings.Builder
 		cmd := new(cobra.Command)
 		cmd.SetErr(&out)
-		warnOfLosses(t.Context(), cmd, cli.DataLocation(drivers.Directory(t.TempDir())), 9, 5)
+		warnOfLosses(t.Context(), cmd, cli.DataLocation(drivers.Directory(t.TempDir())), 9, 5, "")
 		if want := fmt.Sprint("--bump-revision=", wallclock.Earliest.UnixMilli()); !strings.Contains(out.String(), want) {
 			t.Errorf("want %s: %s", want, &out)
 		}

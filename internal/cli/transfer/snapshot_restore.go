@@ -215,6 +215,7 @@ func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src rest
 		cli.Printf(cmd, "%s is intact: revision %d, compacted %d, %s", from, current, compacted, count)
 		return nil
 	}
+	warnIfHistoryLost(cmd, r.Result)
 	for _, a := range written.Dropped() {
 		cli.Warnf(cmd, "the alarm %s of member %x in the snapshot was not restored: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 	}
@@ -234,7 +235,7 @@ func (r *restoreCommand) warnOfRevision(ctx context.Context, cmd *cobra.Command,
 		cli.Warnf(cmd, "this node was restored before, so it gets a higher revision: restore the other nodes again, until all print revision %d", r.Result.Revision)
 	}
 	if r.Replace {
-		warnOfLosses(ctx, cmd, to, r.Replaced, r.Result.Revision)
+		warnOfLosses(ctx, cmd, to, r.Replaced, r.Result.Revision, "except for the past of the restored state")
 	}
 }
 

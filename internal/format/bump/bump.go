@@ -15,7 +15,7 @@
 //
 //   - Data that is far ahead of a continuous backup may take it over (IsRestore).
 //   - A delete after a gap of at least Restore comes from a repair, and a restore warns of it.
-//   - The history counts as complete across a gap that is a multiple of Lazy.
+//   - Older releases continue the history only across a gap that is a multiple of Lazy.
 package bump
 
 import (

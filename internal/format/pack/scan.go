@@ -50,6 +50,7 @@ type Keys = iter.Seq2[string, []Version]
 type History struct {
 	Current, Compacted int64
 	Oldest             int64 // the compact revision including the packs
+	Gaps               []Gap // after Oldest, in order
 
 	// Packs opens the packs that have versions which were replaced after a revision, the oldest first.
 	Packs func(after int64) ([]*Pack, error)

@@ -185,7 +185,9 @@ func FromSegment(values io.Writer, payload []byte) (head []byte, err error) {
 		}
 		payload = rest
 	}
-	slices.SortFunc(records, func(a, b *eventlog.Record) int { return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Seq, b.Seq)) })
+	slices.SortFunc(records, func(a, b *eventlog.Record) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Revision.Main, b.Revision.Main), cmp.Compare(a.Revision.Sub, b.Revision.Sub))
+	})
 	var d Describer
 	for _, r := range records {
 		b.add(string(r.Key), d.Describe(r), r)

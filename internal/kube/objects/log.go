@@ -343,6 +343,9 @@ func InStatus(path string) bool { return path == "status" || strings.HasPrefix(p
 
 // Cells returns the revision, the time, the writers, the object and the result of Describe.
 func (l *LogLine) Cells(most int) []string {
+	if l.Change == logGap {
+		return l.gapCells()
+	}
 	name := l.Name
 	if l.Namespace != "" {
 		name += " -n " + l.Namespace

@@ -15,7 +15,8 @@ const clockTolerance = time.Minute
 // RevisionAt returns the newest revision that is known to be from a time or earlier. If
 // the source has no times, it uses the times in objects: of their creation, of their
 // changes as log shows them, and of the renewal of leases. With allKeys, it also looks outside
-// the prefix. known is a revision that is known to be old enough, or 0.
+// the prefix. known is a revision that is known to be old enough, or 0. With past.ErrGap,
+// it returns the revision before the gap.
 func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, known int64, warn func(string, ...any)) (int64, error) {
 	dated := past.In(past.Prefix(o.Prefix))
 	if r, ok := o.Reader.(*restrictedReader); ok {
@@ -31,6 +32,14 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 	var gap int64                    // the last gap that began by until follows this revision
 	oldest := fmt.Sprint(max(compacted, 1))
 	renewed := make(map[string]time.Time)
+	var refused error
+	dated.Gap = func(g past.Gap) {
+		if !until.Before(g.Ended) {
+			known = max(known, g.Until)
+		} else if !g.Began.IsZero() && until.Unix() > g.Began.Unix() {
+			known, refused = g.After, g.Refuse(FormatTime(until))
+		}
+	}
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
 		if over != 0 && overAt.IsZero() {
 			return nil
@@ -66,6 +75,9 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 		}
 		return nil
 	})
+	if refused != nil {
+		return known, refused
+	}
 	if newest = max(newest, known); misdated > newest {
 		warn("a clock was wrong, so the selected state may be too old: revision %d is dated %s, but the later revision %d is dated %s or earlier; "+
 			"check with keelson log, and select a revision instead of a time", over, FormatTime(overAt), misdated, FormatTime(until))

@@ -77,11 +77,11 @@ const (
 )
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Rehearsal, Database, Lock, BackupID, Lineage, RestoredFrom, NodeMarker, Raft, NewRaft}
+var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, RestoredFrom, NodeMarker, Raft, NewRaft}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
-	names := append([]string{Journal, Lazy, History, Repair, BackupLocation, PeerProtection, EtcdImport, Purged}, Restored...)
+	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged}, Restored...)
 	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 

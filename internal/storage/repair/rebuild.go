@@ -22,6 +22,7 @@ import (
 	codes "modernc.org/sqlite/lib"
 
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -30,10 +31,10 @@ import (
 // damage passes for that less than once in 10,000 times.
 const correctable = 32 << 10
 
-// loss is a key with a damaged value. Its older versions go with that one, as in a compaction.
+// loss is a key with a damaged value.
 type loss struct {
-	seq, revision int64
-	newest        bool // no later version replaces it
+	revision int64
+	newest   bool // no later version replaces it
 }
 
 // rebuilder writes the rows of a copy, and then the batches of the journal, to a new database.
@@ -88,7 +89,7 @@ func (b *rebuilder) survey(ctx context.Context, path string) error {
 		}
 		if l, ok := b.losses[string(v.Key)]; v.damaged || ok && isEvent(&v.Record) {
 			if v.damaged {
-				l = loss{seq: v.Seq, revision: v.Revision.Main}
+				l = loss{revision: v.Revision.Main}
 			}
 			l.newest = v.damaged
 			b.losses[string(v.Key)] = l
@@ -182,8 +183,8 @@ func schemaVersion(path string) (int64, error) {
 func (b *rebuilder) write(ctx context.Context, im *sqlite.Importer) error {
 	var position eventlog.Position
 	add := func(v version) error {
-		if isEvent(&v.Record) && v.Seq <= b.losses[string(v.Key)].seq {
-			return nil
+		if v.damaged { // the new revision compacts it, so only the retained history shows this
+			v.Value = []byte(archive.LostValue)
 		}
 		if v.Position == position {
 			v.id = nil
@@ -202,7 +203,7 @@ func (b *rebuilder) write(ctx context.Context, im *sqlite.Importer) error {
 	b.head.Position, b.head.Revision = b.head.Position+1, b.report.Raised
 	var last []eventlog.Record
 	for _, key := range slices.Sorted(maps.Keys(b.losses)) {
-		if b.losses[key].newest { // the history may have older versions, which would look current
+		if b.losses[key].newest {
 			revision := eventlog.Revision{Main: b.head.Revision, Sub: int64(len(last))}
 			last = append(last, eventlog.Record{Kind: eventlog.KindDelete, Key: []byte(key), Revision: revision, Time: time.Now().Unix()})
 		}

@@ -134,7 +134,17 @@ func (r *repair) run(ctx context.Context) (err error) {
 	if r.DryRun {
 		return nil
 	}
-	return r.install(filepath.Join(built, sqlite.FileName))
+	history := r.carryHistory(ctx, built)
+	if history != nil {
+		defer history.Close()
+	}
+	if err := r.install(filepath.Join(built, sqlite.FileName)); err != nil || history == nil {
+		return err
+	}
+	if err := r.replaceHistory(ctx, history); err != nil {
+		r.Progress("warning: the retained history is incomplete: " + err.Error())
+	}
+	return nil
 }
 
 // diagnose checks the directory in place, so that sound data needs no space.

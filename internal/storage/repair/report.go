@@ -82,7 +82,7 @@ func (p *Report) text(limit int) string {
 	line("kept: %d keys and %d leases, as of revision %d", p.Result.Keys, p.Result.Leases, p.Kept)
 	if p.Raised > 0 {
 		line("new revision: %d, marked as compacted, so that clients list everything again", p.Raised)
-		line("history: the retained history, if there is one, restarts at the new revision; keelson log then finds earlier versions only in backups")
+		line("history: the retained history, if there is one, continues with a gap after revision %d", p.Kept)
 		if len(p.Dropped) > 0 { // backups fail on a damaged value, so the intact copies are in older ones
 			line("backups: any of them may have the only intact copy of what is lost; copy them all elsewhere before you start keelson, or they expire as usual")
 		} else {
@@ -99,9 +99,8 @@ func (p *Report) text(limit int) string {
 	if p.deletes {
 		line("warning: if a deleted key is a Kubernetes object, Kubernetes deletes the object's dependents, or the volume of a claim. " +
 			"Put an intact version back before kube-apiserver starts (docs/objects.md#a-damaged-object). " +
-			"Look for one in a backup, or start a server on a copy of the original files, without its backup flags, and read an earlier revision. " +
-			"If that revision is compacted, the retained history may have it: add the history directory to the copy before you start the repaired server. " +
-			"In the copy, delete the key and compact, and then use keelson log and keelson get --revision")
+			"Look for one in a backup, or in the retained history with keelson log. " +
+			"Or start a server on a copy of the original files, without its backup flags, and read an earlier revision")
 	}
 	if p.DryRun {
 		line("dry run: the repair would succeed; nothing was changed")

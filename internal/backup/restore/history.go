@@ -1,0 +1,77 @@
+package restore
+
+import (
+	"context"
+	"io"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+)
+
+// carryHistory sets aside the part of the retained history that the restored data continues. It returns nil
+// if there is none. The history never stops a restore, so a failure only sets Result.HistoryLost.
+func (j *Job) carryHistory(ctx context.Context, from Source) (carried *archive.Carried) {
+	blobs := j.To.History()
+	if blobs == nil || !j.Replace || from.IsBlank() {
+		return nil
+	}
+	aside := snapshot.Aside{Beside: j.To.Directory()}
+	var recent snapshot.Source
+	carried, j.Result.HistoryLost = archive.Carry(ctx, blobs, archive.Restore{
+		Data: from, Taken: from.Time, Raised: j.Result.Revision, TempFile: aside.File,
+		Recent: func(compacted int64) archive.Data {
+			recent = j.recentVersions(ctx, from, compacted, aside)
+			return recent
+		},
+	})
+	if recent != nil {
+		_ = recent.Close() // only read
+	}
+	return carried
+}
+
+// recentVersions returns the versions from a compact revision on, or nil. Replaced data is often
+// damaged, and then the continuous backup may have them.
+func (j *Job) recentVersions(ctx context.Context, from Source, compacted int64, aside snapshot.Aside) snapshot.Source {
+	usable := func(src snapshot.Source) bool {
+		if src.State().Compacted <= compacted && src.Records(ctx, func(*eventlog.Record) error { return nil }) == nil {
+			return true
+		}
+		_ = src.Close() // only read
+		return false
+	}
+	silent := logrus.New()
+	silent.SetOutput(io.Discard)
+	if old, err := j.To.Source(ctx, aside, logrus.NewEntry(silent)); err == nil && usable(old) {
+		return old
+	}
+	state, isLog := from.Source.(*continuous.Source)
+	if !isLog || j.Backup == nil {
+		return nil
+	}
+	log, err := j.Backup.Read(ctx, continuous.Query{
+		Timeline: state.Timeline, Revision: state.State().Revision, History: true, Since: continuous.Moment{Revision: compacted}, Aside: aside,
+	})
+	if err != nil || !usable(log) {
+		return nil
+	}
+	return log
+}
+
+// dated gives the versions of a snapshot the times that the history has for them.
+type dated struct {
+	snapshot.Source
+	history *archive.Carried
+}
+
+func (d dated) Records(ctx context.Context, fn func(*eventlog.Record) error) error {
+	return d.Source.Records(ctx, func(r *eventlog.Record) error {
+		record := *r
+		record.Time = d.history.TimeOf(r.Revision)
+		return fn(&record)
+	})
+}
