@@ -257,14 +257,18 @@ func (n *Node) TimeRead(ctx context.Context, read func(context.Context) error) {
 	n.Serving, n.ReadSeconds = true, time.Since(began).Seconds()
 }
 
+// AsNode says that the caller on a peer port is a node, not a user, as package server encodes it in every release.
+func AsNode(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "keelson-caller-bin", "\x02")
+}
+
 // askPeer fills in a member's facts over the peer port.
 func askPeer(ctx context.Context, conn *grpc.ClientConn, n *Node, members []*pb.Member) {
 	if conn == nil {
 		n.State, n.Error = Down, "its peer URL cannot be used"
 		return
 	}
-	// As package server encodes it in every release: the caller is a node, not a user.
-	ctx = metadata.AppendToOutgoingContext(ctx, "keelson-caller-bin", "\x02")
+	ctx = AsNode(ctx)
 	r, err := Ask(ctx, conn, true)
 	switch {
 	case status.Code(err) == codes.Unimplemented:

@@ -62,6 +62,17 @@ func (r *Report) judgeClients(n *Node) {
 	}
 }
 
+// wholeHistory returns a cluster node whose history has no break and reaches furthest back, or nil.
+func (r *Report) wholeHistory() (best *Node) {
+	for i, n := range r.Nodes {
+		if r.Datastore == Cluster && n.Archive != nil && !n.Archive.Oldest.IsZero() && !n.Archive.Gap &&
+			(best == nil || n.Archive.Oldest.Before(best.Archive.Oldest)) {
+			best = &r.Nodes[i]
+		}
+	}
+	return best
+}
+
 // judgeRetention warns if the history or the backups last shorter or longer than their settings say.
 func (r *Report) judgeRetention(n *Node) {
 	const (
@@ -74,6 +85,12 @@ func (r *Report) judgeRetention(n *Node) {
 		r.warn("history-short", n, short+"the disk was short of space.", "Enlarge the disk, or remove other programs' files."+clears)
 	case a.Full:
 		r.warn("history-short", n, short+"it was full.", "Raise --history-max-bytes; keelson top --writes shows what fills it."+clears)
+	case a.Gap && r.wholeHistory() != nil:
+		other := r.wholeHistory().Label()
+		r.warn("history-gap", n, "it lacks the earlier part of the history, which "+other+" has.",
+			"Do not replace "+other+" until this node has copied it. If "+other+" runs an older keelson, upgrade it in place.")
+	case a.Gap && r.Datastore == Cluster && len(r.Nodes) > 1:
+		r.warn("history-gap", n, "no running node has the versions from the earlier part of the history.", "Start any node that is down."+clears)
 	case a.Gap:
 		r.warn("history-gap", n, "the history has a gap, and the versions before it cannot be read.", "Its log names the cause."+clears)
 	}

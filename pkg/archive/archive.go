@@ -13,7 +13,8 @@
 // a segment and in the log.
 //
 // A jump of the revision deletes no version, so the chain of segments continues across it, and a note
-// records the gap (gap.go). A restore cuts the chain back to the restored state (carry.go).
+// records the gap (gap.go). A restore cuts the chain back to the restored state (carry.go). A node
+// whose chain is too short copies the older segments from another node (backfill.go).
 //
 // Invariant: if the log has deleted a version that no segment has, the next segment skips
 // numbers, and no View reaches back across that break: any earlier state may have had that
@@ -105,12 +106,13 @@ type Archive struct {
 
 // progress is what an Archive knows beyond its blobs.
 type progress struct {
-	active  bool       // a history is being kept
-	opened  *Opened    // data that has not been compared with the segments yet
-	jumps   []pack.Gap // that the log had when it was loaded
-	broken  bool       // the next segment does not follow the last one
-	last    segment    // the newest one, even if it has disappeared
-	unsaved []unsaved  // in order
+	active   bool       // a history is being kept
+	opened   *Opened    // data that has not been compared with the segments yet
+	jumps    []pack.Gap // that the log had when it was loaded
+	broken   bool       // the next segment does not follow the last one
+	restarts int64      // counts loads and breaks
+	last     segment    // the newest one, even if it has disappeared
+	unsaved  []unsaved  // in order
 
 	purges purge.List
 

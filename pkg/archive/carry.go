@@ -151,13 +151,10 @@ func (h *Carried) Install(ctx context.Context, blobs Blobs) error {
 		}
 		number = first.firstNumber() - 1
 	}
-	var names []string
+	names := h.from.lossNames()
 	for _, n := range h.from.notes {
 		n.finished = number
 		names = append(names, n.name())
-	}
-	for _, l := range h.from.losses {
-		names = append(names, l.name())
 	}
 	for _, name := range names {
 		if err := blobs.Put(ctx, name, []byte("\n")); err != nil {

@@ -22,11 +22,7 @@ func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 			return
 		}
 	} else if err == nil {
-		names := c.gapNames(math.MaxInt64)
-		for _, l := range c.losses {
-			names = append(names, l.name())
-		}
-		err = remove(ctx, blobs, slices.Concat(c.replaced, c.segments), c.notes, names...)
+		err = remove(ctx, blobs, slices.Concat(c.replaced, c.segments), c.notes, c.markNames()...)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -116,29 +112,34 @@ func (a *Archive) expire(ctx context.Context, c contents, bySize bool) {
 	}
 	dropped, kept := c.segments[:first], c.segments[first:]
 	obsolete := a.obsolete(c)
-	var gaps []string
+	marks := c.lackNames(a.wantsBefore(c, a.readable(kept)))
 	if first > 0 {
 		last := dropped[first-1]
-		gaps = c.gapNames(last.number)
+		marks = append(marks, c.gapNames(last.number)...)
 		a.noteLoss(ctx, c, last, disk)
 		obsolete = append(obsolete, slices.DeleteFunc(slices.Clone(c.replaced), func(s segment) bool { return s.number > last.number })...)
 	}
-	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), append(gaps, a.reviewLoss(ctx, c)...)...)
+	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), append(marks, a.reviewLoss(ctx, c)...)...)
 	jobs.Report(ctx, jobs.HistoryCleanup, err)
 	if err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
 	}
-	a.setStats(kept)
+	a.setStats(c, kept)
 }
 
-func (a *Archive) setStats(kept []segment) {
+func (a *Archive) setStats(c contents, kept []segment) {
 	readable := a.readable(kept)
 	stats := Stats{Bytes: sizeOf(kept), Full: a.loss.until != 0 && !a.loss.disk, DiskLow: a.loss.disk, Gap: len(readable) < len(kept)}
 	if len(readable) > 0 {
-		s := readable[0]
-		stats.Oldest = a.stamps[s].Time(a.now()).Add(time.Duration(s.firstWritten()-s.written) * time.Second)
+		stats.Oldest = a.began(readable[0])
+		stats.Gap = stats.Gap || len(c.lacks) > 0 && slices.Min(c.lacks) < a.wantsBefore(c, readable)
 	}
 	a.stats.Store(&stats)
+}
+
+// began returns when the first part of a segment was written.
+func (a *Archive) began(s segment) time.Time {
+	return a.stamps[s].Time(a.now()).Add(time.Duration(s.firstWritten()-s.written) * time.Second)
 }
 
 // remove deletes the oldest segments first and the notes last, so that an interruption leaves

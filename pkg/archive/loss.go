@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -21,6 +22,18 @@ func (l loss) name() string { return fmt.Sprintf(lossFormat, l.until, l.disk) }
 func parseLoss(name string) (l loss, ok bool) {
 	_, err := fmt.Sscanf(name, lossFormat, &l.until, &l.disk)
 	return l, err == nil && l.name() == name
+}
+
+func (c contents) lossNames() (names []string) {
+	for _, l := range c.losses {
+		names = append(names, l.name())
+	}
+	return names
+}
+
+// markNames returns the names of all blobs other than segments and settings.
+func (c contents) markNames() []string {
+	return slices.Concat(c.gapNames(math.MaxInt64), c.lackNames(0), c.lossNames())
 }
 
 // noteLoss is called when contents of s are given up.

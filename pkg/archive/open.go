@@ -37,6 +37,7 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	a.mu.Lock()
 	defer a.unlock()
 	a.opened, a.base = &data, max(data.Compacted, 0)
+	a.restarts++
 	a.jumps = slices.Clone(data.Jumps)
 	for i, g := range a.jumps {
 		a.jumps[i].Ended = max(g.Began, a.now().Unix())
@@ -46,7 +47,7 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	}
 	if c, err := a.look(ctx); err == nil {
 		a.reviewLoss(ctx, c)
-		a.setStats(c.segments)
+		a.setStats(c, c.segments)
 	} else if a.active {
 		a.opt.Logger.WithError(err).Warn("the history cannot be read; trying again")
 	}

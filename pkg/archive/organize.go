@@ -137,7 +137,8 @@ func (a *Archive) rewrite(ctx context.Context, r *reader, group []segment, thin 
 	}
 	// After a crash, versions are saved again. Thinning would not see their second copies.
 	earlier, err := r.open(slices.DeleteFunc(slices.Clone(r.segments), func(s segment) bool {
-		return group[0].packed || s.number >= group[0].number || s.through < group[0].after && group[0].after > a.interrupted
+		overlaps := s.through > group[0].after // it is from another node, and expires first
+		return overlaps || group[0].packed || s.number >= group[0].number || s.through < group[0].after && group[0].after > a.interrupted
 	}))
 	if err != nil {
 		return 0, err

@@ -265,6 +265,7 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 	s := segment{number: a.last.number + 1, after: a.last.through, written: a.now().Unix(), bytes: int64(len(data))}
 	if a.broken || a.last.through < a.base {
 		s.number, s.after = s.number+spareNumbers, max(s.after, a.base)
+		a.restarts++
 	}
 	s.through = max(s.after, compacted)
 	u := unsaved{s, data, s.crosses(a.jumps)}

@@ -72,6 +72,7 @@ type contents struct {
 	replaced []segment // by a pack among segments; in order
 	losses   []loss
 	gaps     []gapNote
+	lacks    []int64
 	notes    []note
 	assumed  bool // notes has one that is not stored yet
 }
@@ -81,6 +82,10 @@ func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 	if err != nil {
 		return c, err
 	}
+	return parseContents(names), nil
+}
+
+func parseContents(names map[string]int64) (c contents) {
 	var all []segment
 	for name, size := range names {
 		if s, ok := parseSegment(name, size); ok {
@@ -91,6 +96,8 @@ func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 			c.losses = append(c.losses, l)
 		} else if g, ok := parseGap(name); ok {
 			c.gaps = append(c.gaps, g)
+		} else if revision, ok := parseLack(name); ok {
+			c.lacks = append(c.lacks, revision)
 		}
 	}
 	sortSegments(all)
@@ -102,7 +109,7 @@ func read(ctx context.Context, blobs Blobs) (c contents, err error) {
 			c.segments = append(c.segments, s)
 		}
 	}
-	return c, nil
+	return c
 }
 
 // with adds segments that are in memory.

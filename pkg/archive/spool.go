@@ -22,12 +22,16 @@ type spooled struct {
 	values *io.SectionReader
 }
 
+func inMemory(head, values []byte) *spooled {
+	return &spooled{head, io.NewSectionReader(bytes.NewReader(values), 0, int64(len(values)))}
+}
+
 // add adds the pack that build makes.
 func (s *spool) add(build func(values io.Writer) (head []byte, err error)) (_ *spooled, err error) {
 	if s.dir == nil && s.file == nil {
 		var values bytes.Buffer
 		head, err := build(&values)
-		return &spooled{head, io.NewSectionReader(bytes.NewReader(values.Bytes()), 0, int64(values.Len()))}, err
+		return inMemory(head, values.Bytes()), err
 	}
 	if s.file == nil {
 		if s.file, err = os.CreateTemp(s.dir.path, "*"+partSuffix); err != nil {

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -66,7 +67,8 @@ type Node struct {
 	opened bool // the log was opened before
 	gate   gate
 
-	witness witnessKeeper
+	witness  witnessKeeper
+	backfill *backfill.Node // nil without ShareHistory
 
 	admitting sync.Mutex // held by addNewcomer
 
@@ -179,6 +181,9 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveWitness(n.grpc)
 	n.serveRemoval(n.grpc)
 	n.serveJoin(n.grpc)
+	if n.backfill != nil {
+		n.backfill.Register(n.grpc)
+	}
 	n.peers.Serve(n.grpc, n.newest())
 	n.mux = listen.NewMux(n.log, 0, peerConns)
 	plain := http.NewServeMux()
@@ -196,6 +201,9 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.running.Go(func() { n.findDamage(ctx) })
 	n.running.Go(func() { n.keepWitness(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
+	if n.backfill != nil {
+		n.running.Go(func() { n.backfill.Run(ctx) })
+	}
 	if len(n.set.Join) > 0 {
 		n.running.Go(func() { failed(n.watchRivals(ctx)) })
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -26,6 +27,7 @@ type (
 		Formation() (size int, rival string)
 		History() uint64
 		MovedTo() []string
+		ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
 	}
 )
 

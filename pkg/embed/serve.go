@@ -79,6 +79,9 @@ func (s *Server) build() error {
 		cfg.ClusterID, _ = n.IDs()
 		cfg.Cluster, cfg.Term, cfg.MinLeaseTTL = n, n.Term, n.MinLeaseTTL()
 	}
+	if n, ok := s.backend.node.(hasPeers); ok {
+		cfg.LongerHistories = n.ShareHistory(s.backend.history)
+	}
 	api, err := server.New(cfg)
 	if err != nil {
 		return err

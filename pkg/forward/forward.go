@@ -117,8 +117,8 @@ func CallerOf(ctx context.Context) []byte {
 	return nil
 }
 
-// outgoing returns ctx for a call to the leader.
-func (n *Node) outgoing(ctx context.Context) context.Context {
+// Outgoing returns ctx for a call that passes its request on to another node.
+func (n *Node) Outgoing(ctx context.Context) context.Context {
 	caller := n.cfg.Caller(ctx)
 	ctx = metadata.AppendToOutgoingContext(ctx, forwardedKey, "")
 	if caller != nil {

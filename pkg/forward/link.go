@@ -234,7 +234,7 @@ func (l *link) call(ctx context.Context, kind Kind, req proto.Message, resp Resp
 
 // invoke is call, with a gRPC call of its own.
 func (l *link) invoke(ctx context.Context, method string, req, resp any) error {
-	ctx, cancel := context.WithCancel(l.node.outgoing(ctx))
+	ctx, cancel := context.WithCancel(l.node.Outgoing(ctx))
 	defer cancel()
 	go func() {
 		select {

@@ -68,7 +68,7 @@ func isAuthError(err error) bool {
 func (r *Renewals) forward(ctx context.Context, leader Leader, changed <-chan struct{}, id int64) (int64, error) {
 	if r.stream == nil || r.leader != leader.ID {
 		r.End()
-		ctx, cancel := context.WithCancel(r.node.outgoing(ctx))
+		ctx, cancel := context.WithCancel(r.node.Outgoing(ctx))
 		stream, err := pb.NewLeaseClient(leader.Conn).LeaseKeepAlive(ctx)
 		if err != nil {
 			cancel()

@@ -3,11 +3,14 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
+	"math"
 	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -17,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -86,6 +90,13 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 	if err := s.fence(ctx); err != nil {
 		return err
 	}
+	if s.cfg.LongerHistories != nil && !forward.IsForwarded(ctx) {
+		for _, conn := range s.cfg.LongerHistories(ctx) {
+			if answered, err := s.relayVersions(ctx, conn, r, send); answered {
+				return err
+			}
+		}
+	}
 	g, err := s.data.Serving(ctx)
 	if err != nil {
 		return toStatus(ctx, err)
@@ -126,6 +137,31 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 		}
 		return send(resp)
 	}))
+}
+
+// relayPatience is how long another node may take to begin its answer.
+const relayPatience = 10 * time.Second
+
+// relayVersions lets another node answer, with the caller's permissions.
+func (s *historyServer) relayVersions(
+	ctx context.Context, conn *grpc.ClientConn, r *historypb.VersionsRequest, send func(*historypb.VersionsResponse) error,
+) (answered bool, err error) {
+	ctx, cancel := context.WithCancel(s.node.Outgoing(ctx))
+	defer cancel()
+	silence := time.AfterFunc(relayPatience, cancel)
+	defer silence.Stop()
+	stream, err := historypb.NewHistoryClient(conn).Versions(ctx, r, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	for err == nil {
+		var resp *historypb.VersionsResponse
+		if resp, err = stream.Recv(); err == nil {
+			silence.Stop()
+			answered, err = true, send(resp)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return answered, err
 }
 
 // historyStatus is toStatus, but names the faults of the retained history, which that would

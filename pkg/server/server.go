@@ -106,6 +106,10 @@ type Config struct {
 	// this server. If user is not empty, it names no other user.
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)
 
+	// LongerHistories, if set, returns the peer ports of the nodes whose retained history reaches
+	// further back, the longest first. They answer for this node.
+	LongerHistories func(context.Context) []*grpc.ClientConn
+
 	// Version is the etcd version that clients see, by which they choose features:
 	// version.Etcd.
 	Version string
