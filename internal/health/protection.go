@@ -23,7 +23,8 @@ type Protection struct {
 // Archive is the history of compacted versions.
 type Archive struct {
 	RetentionSeconds float64   `json:"retention_seconds,omitempty"` // 0: it continues with recorded settings
-	Oldest           time.Time `json:"oldest,omitzero"`             // zero before the first compaction
+	InForceSeconds   float64   `json:"retention_in_force_seconds,omitempty"`
+	Oldest           time.Time `json:"oldest,omitzero"` // zero before the first compaction
 	Bytes            int64     `json:"bytes,omitempty"`
 
 	// Why it is shorter than its retention, if it is.
@@ -147,8 +148,8 @@ func (r *Report) undeleteReach(a *Archive) string {
 	if a.Full || a.DiskLow {
 		return text + "; the history is short of space"
 	}
-	if a.RetentionSeconds > 0 {
-		text += "; deleted objects are kept for " + units.Span(seconds(a.RetentionSeconds))
+	if longest := r.retentionInForce(); longest > 0 {
+		text += "; deleted objects are kept for " + units.Span(longest)
 	}
 	return text
 }

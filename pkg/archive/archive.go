@@ -106,13 +106,14 @@ type Archive struct {
 
 // progress is what an Archive knows beyond its blobs.
 type progress struct {
-	active   bool       // a history is being kept
-	opened   *Opened    // data that has not been compared with the segments yet
-	jumps    []pack.Gap // that the log had when it was loaded
-	broken   bool       // the next segment does not follow the last one
-	restarts int64      // counts loads and breaks
-	last     segment    // the newest one, even if it has disappeared
-	unsaved  []unsaved  // in order
+	active    bool          // a history is being kept
+	retention time.Duration // in force
+	opened    *Opened       // data that has not been compared with the segments yet
+	jumps     []pack.Gap    // that the log had when it was loaded
+	broken    bool          // the next segment does not follow the last one
+	restarts  int64         // counts loads and breaks
+	last      segment       // the newest one, even if it has disappeared
+	unsaved   []unsaved     // in order
 
 	purges purge.List
 

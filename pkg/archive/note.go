@@ -78,7 +78,7 @@ func (a *Archive) adopt(c *contents) {
 		c.assumed = true
 	}
 	notes := a.inForce(*c)
-	a.active = len(notes) > 0
+	a.active, a.retention = len(notes) > 0, a.limits(*c).retention
 	for _, n := range notes {
 		if n.settings == a.own().settings || !a.once(fmt.Sprint(n.settings)) {
 			continue
@@ -87,7 +87,7 @@ func (a *Archive) adopt(c *contents) {
 		if a.opt.Retention == 0 {
 			log.Warn(remedy.HistoryFlag + " is not set, but the data has a history, which includes deleted Secrets. It continues with its recorded settings until it expires" + remedy.KeepOrDeleteHistory)
 		} else {
-			log.Warn("the history was also written with other settings, and the higher limits apply until they expire" + remedy.SameHistoryLimits)
+			log.Warn("the history was also written with other settings, and the higher limits apply until they expire, or until every running server has a lower retention" + remedy.SameHistoryLimits)
 		}
 	}
 }
@@ -121,4 +121,27 @@ func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
 	return slices.DeleteFunc(slices.Clone(c.notes), func(n note) bool {
 		return n == next || n.settings != next.settings && slices.Contains(notes, n)
 	})
+}
+
+// Retention returns the retention in force. In a shared database, it can be another server's.
+func (a *Archive) Retention() time.Duration { return a.visible.Load().retention }
+
+// LimitRetention ends the recorded retentions above a limit, because no running server has them.
+func (a *Archive) LimitRetention(ctx context.Context, limit time.Duration) {
+	a.mu.Lock()
+	defer a.unlock()
+	c, err := a.look(ctx)
+	if err != nil {
+		return // the caller sees that the retention has not changed
+	}
+	own := a.own()
+	own.finished = c.finished() // this must outlast the other notes
+	longer := slices.DeleteFunc(c.notes, func(n note) bool { return n.retention <= limit })
+	if a.write(ctx, own.name(), []byte("\n")) != nil || remove(ctx, a.blobs, nil, longer) != nil {
+		return
+	}
+	a.opt.Logger.WithField("retention", limit.String()).Info("the history's retention is lowered, because no running server has a longer one")
+	if c, err := a.look(ctx); err == nil {
+		a.expire(ctx, c, false)
+	}
 }

@@ -1,8 +1,10 @@
 package embed
 
 import (
+	"context"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
@@ -39,4 +41,28 @@ func (c clock) Now() time.Time {
 // A leftover flag is ignored.
 func (b *backend) aboutToForce() bool {
 	return b.set.Cluster.ForceNewCluster && !layout.Inspect(b.set.place.Directory()).ForceUsed
+}
+
+// A lower retention applies once several checks in a row allow it. After an outage of the
+// database, running servers look stopped until their next report.
+const (
+	retentionChecks = 3
+	retentionPause  = 5 * time.Second
+)
+
+// lowerRetention ends a retention that a shared database has recorded, once no running server has it.
+func (s *Server) lowerRetention(ctx context.Context) {
+	history, own := s.backend.history, s.set.HistoryRetention
+	for passed := 0; history != nil && own > 0 && jobs.Sleep(ctx, retentionPause); {
+		limit, known := own, false
+		if history.Retention() > own {
+			limit, known = s.reporter.LongestRetention(ctx, own)
+		}
+		passed++
+		if !known || limit >= history.Retention() {
+			passed = 0
+		} else if passed >= retentionChecks {
+			history.LimitRetention(ctx, limit)
+		}
+	}
 }

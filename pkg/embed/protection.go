@@ -59,7 +59,7 @@ func (s *Server) describeProtection(n *health.Node) {
 	if h := s.backend.history; h != nil && h.Active() {
 		stats := h.Stats()
 		n.Archive = &health.Archive{
-			RetentionSeconds: s.set.HistoryRetention.Seconds(), Oldest: stats.Oldest, Bytes: stats.Bytes,
+			RetentionSeconds: s.set.HistoryRetention.Seconds(), InForceSeconds: h.Retention().Seconds(), Oldest: stats.Oldest, Bytes: stats.Bytes,
 			Full: stats.Full, DiskLow: stats.DiskLow, Gap: stats.Gap,
 		}
 	}

@@ -124,5 +124,6 @@ func (s *Server) exchangeFacts() {
 	s.untilShutdown(func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) })
 	if s.reporter.Roster != nil {
 		s.untilShutdown(func(ctx context.Context) { s.reporter.Publish(ctx, s.log) })
+		s.untilShutdown(s.lowerRetention)
 	}
 }
