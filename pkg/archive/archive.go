@@ -33,6 +33,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Blobs is where segments are kept. It is safe for concurrent use.
@@ -116,6 +117,7 @@ type progress struct {
 	unsaved   []unsaved     // in order
 
 	purges purge.List
+	head   func(context.Context) (eventlog.Position, error) // Opened.Head
 
 	stamps wallclock.Stamps[segment] // not for readers of a copy
 	said   map[string]bool           // the problems that were logged; not for readers of a copy

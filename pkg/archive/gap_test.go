@@ -315,3 +315,21 @@ func TestLocksFillPool(t *testing.T) {
 		tenants.Wait()
 	})
 }
+
+// TestCompactionOfLostTimeline: a compaction that a failover has lost does not reach the new primary.
+func TestCompactionOfLostTimeline(t *testing.T) {
+	blobs, opt := InDirectory(t.TempDir()), options()
+	opt.Shared = true
+	a, _ := start(t, blobs, opt, 0)
+	compact(t, a, 10)
+	ctx, reload := context.WithCancel(t.Context())
+	defer reload()
+	a.Open(ctx, Opened{Revision: 10, Compacted: 10, Done: true, Head: func(context.Context) (eventlog.Position, error) {
+		reload()
+		return 0, eventlog.ErrLost
+	}})
+	a.Save(ctx, &records{}, Freed{Compacted: 20, Seqs: seqs(11, 20), Complete: true})()
+	if through := stored(t, blobs).newest().through; through != 10 {
+		t.Errorf("the history reaches revision %d", through)
+	}
+}

@@ -103,9 +103,6 @@ func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
 		next = notes[0]
 	}
 	next.finished = max(a.finished, c.finished())
-	if a.opt.Shared && a.finished > c.newest().number { // a failover has lost that compaction, and the data is about to be reloaded
-		next.finished = c.finished()
-	}
 	current := slices.IndexFunc(c.notes, func(n note) bool {
 		fresh := n.renewed >= next.renewed || n.renewed >= c.newest().written && a.now().Sub(time.Unix(n.renewed, 0)) < n.retention/4
 		return n.settings == next.settings && n.finished == next.finished && fresh

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Opened describes data as it was loaded.
@@ -24,6 +25,9 @@ type Opened struct {
 	// revision before the first of them.
 	Jumps    []pack.Gap
 	Previous int64
+
+	// Head is eventlog.Log's, or nil. It fails if a shared database has lost writes of this data.
+	Head func(context.Context) (eventlog.Position, error)
 }
 
 // Begin is Open for a caller that knows that the log has deleted nothing of an unfinished
@@ -37,6 +41,7 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	a.mu.Lock()
 	defer a.unlock()
 	a.opened, a.base = &data, max(data.Compacted, 0)
+	a.head = data.Head
 	a.restarts++
 	a.jumps = slices.Clone(data.Jumps)
 	for i, g := range a.jumps {
@@ -51,6 +56,15 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	} else if a.active {
 		a.opt.Logger.WithError(err).Warn("the history cannot be read; trying again")
 	}
+}
+
+// confirm precedes each write. Blobs have their own connections, so after a failover they would
+// store a discarded timeline in the new primary.
+func (a *Archive) confirm(ctx context.Context) (err error) {
+	if a.opt.Shared && a.head != nil {
+		_, err = a.head(ctx)
+	}
+	return err
 }
 
 // look lists the blobs, and updates what depends on them.

@@ -160,6 +160,9 @@ func (a *Archive) rewrite(ctx context.Context, r *reader, group []segment, thin 
 	if thin != nil || slices.ContainsFunc(group, func(s segment) bool { return !p.replaces(s) }) {
 		p.thinnings++
 	}
+	if err := a.confirm(ctx); err != nil {
+		return 0, err
+	}
 	bounded, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	if err := merged.store(bounded, a.blobs, p.name()); err != nil {

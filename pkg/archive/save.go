@@ -330,6 +330,9 @@ func (a *Archive) writeSegment(ctx context.Context, u unsaved) error {
 
 // write stores a blob. On a full disk, the oldest segments give way.
 func (a *Archive) write(ctx context.Context, name string, data []byte) error {
+	if err := a.confirm(ctx); err != nil {
+		return err
+	}
 	for {
 		bounded, cancel := context.WithTimeout(ctx, callTime)
 		err := a.blobs.Put(bounded, name, data)

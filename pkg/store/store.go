@@ -223,7 +223,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact
 	if opt.Archive != nil {
-		opt.Archive.Open(ctx, loading.opened())
+		opt.Archive.Open(ctx, loading.opened(log))
 		s.deleter.archive = opt.Archive
 		s.deleter.sync = func(ctx context.Context) error { return s.Sync(ctx, s.Position()) }
 	}

@@ -22,6 +22,9 @@ func (l *Log) Compact(ctx context.Context, seqs []int64) error {
 			return err
 		}
 		if err := l.try(ctx, func(ctx context.Context, c Conn) error {
+			if _, err := l.checkHead(ctx, c); err != nil { // after a failover, these versions may be current again
+				return err
+			}
 			freed, err := c.Delete(ctx, part)
 			if err == nil && freed > 0 {
 				l.size.Freed.Store(freed)

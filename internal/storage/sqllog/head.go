@@ -63,30 +63,36 @@ func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
 // queryHead reads the head and checks it for lost commits.
 func (l *Log) queryHead(ctx context.Context) (h Head, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
-		if err := l.checkEmptied(ctx, c); err != nil {
-			return err
-		}
-		seen := l.Seen() // before the query, so that the answer cannot be older
-		h, err = c.Head(ctx)
-		if err == nil && l.SQL.CatchUp != "" && seen.Lost(h.Place, h.Epoch) != nil {
-			// A server that lags looks as if it had lost commits.
-			if err = c.Exec(ctx, l.SQL.CatchUp); err == nil {
-				h, err = c.Head(ctx)
-			}
-		}
-		if errors.Is(err, sql.ErrNoRows) {
-			return l.failIfLost(errNoHead)
-		}
-		if err != nil {
-			return err
-		}
-		return l.failIfLost(seen.Lost(h.Place, h.Epoch))
+		h, err = l.checkHead(ctx, c)
+		return err
 	})
 	if err != nil {
 		return h, err
 	}
 	l.observeHead(h)
 	return h, l.failIfRetired(h.Guard)
+}
+
+// checkHead fails the log if the database behind c has lost commits.
+func (l *Log) checkHead(ctx context.Context, c Conn) (h Head, err error) {
+	if err := l.checkEmptied(ctx, c); err != nil {
+		return h, err
+	}
+	seen := l.Seen() // before the query, so that the answer cannot be older
+	h, err = c.Head(ctx)
+	if err == nil && l.SQL.CatchUp != "" && seen.Lost(h.Place, h.Epoch) != nil {
+		// A server that lags looks as if it had lost commits.
+		if err = c.Exec(ctx, l.SQL.CatchUp); err == nil {
+			h, err = c.Head(ctx)
+		}
+	}
+	if errors.Is(err, sql.ErrNoRows) {
+		return h, l.failIfLost(errNoHead)
+	}
+	if err != nil {
+		return h, err
+	}
+	return h, l.failIfLost(seen.Lost(h.Place, h.Epoch))
 }
 
 func (l *Log) observeHead(h Head) {

@@ -23,6 +23,16 @@ func (s *Suite[L]) lost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { s.testLost(t, notice) })
 	}
+	t.Run("Compact", func(t *testing.T) {
+		log, head := s.Opened(t, t.Name()), eventlog.Head{}
+		for range 5 {
+			AppendPut(t, log, &head, "a")
+		}
+		s.Server.FallBack(t, t.Name(), 3)
+		if err := log.Compact(t.Context(), []int64{3}); !errors.Is(err, s.ErrLost) {
+			t.Errorf("deleting a version that is current again: %v, want ErrLost", err)
+		}
+	})
 	t.Run("overwritten", func(t *testing.T) {
 		s.testLost(t, func(log L) error {
 			other, head := s.Opened(t, t.Name()), eventlog.Head{Position: 3, Seq: 3, Revision: 3}
