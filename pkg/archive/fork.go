@@ -133,6 +133,9 @@ func (f *fork) index(r *eventlog.Record) error {
 	if k.first == 0 {
 		k.first, k.created = r.Revision.Main, r.CreateRevision
 	}
+	if r.Revision.Main <= f.revision {
+		f.lastShared = max(f.lastShared, r.Time)
+	}
 	k.live = eventlog.Revision{}
 	if r.Kind == eventlog.KindPut {
 		k.live = r.Revision

@@ -309,7 +309,8 @@ func TestRestoreKeepsHistoryInCopy(t *testing.T) {
 	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, "unix://"+s.dir+"/sock").Compact(t.Context(), 3, clientv3.WithCompactPhysical())))
 	file := s.save(s.dir + "/backup.db")
 	s.stop()
-	shows(t, clitest.ExitOK, s.restore+"--yes "+file, "--from=COPY")
+	shows(t, clitest.ExitOK, s.restore+"--yes "+file, "is kept up to the restored state")
+	clitest.Finds(t, s.dir+"/data", "compacted", "get", "/k", "--revision=2")
 	clitest.Finds(t, s.dir+"/data/before-restore-3", "compacted", "get", "/k", "--revision=2")
 }
 
