@@ -169,8 +169,9 @@ func (a *Archive) receive(ctx context.Context, s segment, number int64, data []b
 	if err := prepend(ctx, a.blobs, s, number, inMemory(nil, data), gaps); err != nil {
 		return false, err
 	}
+	err = a.scrub(ctx) // the other node may not have finished a purge
 	a.maintain(ctx)
-	return true, nil
+	return true, err
 }
 
 // finishBackfill notes that this history now lacks only what the offered one lacks.

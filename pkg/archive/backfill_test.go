@@ -8,7 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // backfill copies from another archive, whose connection fails after some segments.
@@ -77,4 +80,22 @@ func TestLackOutlivesNodes(t *testing.T) {
 			t.Errorf("at the end of the retention: %v, %+v", err, last.Stats())
 		}
 	})
+}
+
+func TestBackfillKeepsPurges(t *testing.T) {
+	peer, _ := start(t, InDirectory(t.TempDir()), options(), 0)
+	compact(t, peer, 10)
+	a, _ := start(t, InDirectory(t.TempDir()), options(), 10)
+	a.Finish(t.Context(), 10)
+	testaid.Must(t, a.Purge(t.Context(), purge.List{{Ranges: pack.Everything, Revision: 5}}))
+	testaid.Must(t, backfill(t, a, peer, 10, -1))
+	begins(t, a, 10, 0)
+	unmasked, err := NewView(t.Context(), a.blobs, 10)
+	testaid.Must(t, err)
+	testaid.Must(t, unmasked.Records(t.Context(), func(r *eventlog.Record) error {
+		if (string(r.Value) == PurgedValue) != (r.Revision.Main <= 5) {
+			t.Errorf("revision %d is stored as %q", r.Revision.Main, r.Value)
+		}
+		return nil
+	}))
 }

@@ -33,7 +33,7 @@ func TestHistoryModel(t *testing.T) {
 			t.Parallel()
 			m := newHistoryModel(t, kind)
 			m.start(m.servers...)
-			incidents := map[string]func(){"kill": m.kill, "restore": m.goBack, "undo a restore": m.goBackAndForth}
+			incidents := map[string]func(){"kill": m.kill, "purge": m.purge, "restore": m.goBack, "undo a restore": m.goBackAndForth}
 			if kind == threeNodes {
 				incidents["replace"] = m.replaceAll
 			} else {
@@ -57,6 +57,7 @@ type modelWrite struct {
 	revision   int64
 	key, value string
 	unseen     bool // only a discarded history has had it
+	purged     bool
 }
 
 type timeline struct {
@@ -147,6 +148,16 @@ func (m *historyModel) kill() {
 	m.compact(m.revision(x))
 	x.Kill()
 	m.start(x)
+}
+
+func (m *historyModel) purge() {
+	name := fmt.Sprint("k", m.rnd.IntN(8))
+	m.write(name, "leaked")
+	m.compacted = m.write(name, "rotated")
+	m.keelson("purge", "cm/"+name, "-n", "shop", "--yes", "--endpoints", m.anyServer().endpoint)
+	for i, w := range m.writes[:len(m.writes)-1] {
+		m.writes[i].purged = w.purged || w.key == modelPrefix+name && w.value != ""
+	}
 }
 
 // replaceAll waits between the nodes only as status advises.
@@ -250,6 +261,8 @@ func (m *historyModel) matches(w modelWrite, v *past.Version) bool {
 	switch {
 	case w.key != string(v.Key):
 		return false
+	case w.purged || v.Purged:
+		return w.purged && v.Purged && v.Revision <= w.revision && w.revision <= v.ThinnedUntil
 	case v.Deleted && v.Unseen != 0:
 		return w.value == "" && v.Unseen < w.revision && w.revision <= v.Revision
 	}
@@ -257,9 +270,11 @@ func (m *historyModel) matches(w modelWrite, v *past.Version) bool {
 }
 
 func (m *historyModel) checkStates(r past.Reader) error {
+	all := past.In(past.Prefix(modelPrefix))
+	all.Thinned = true
 	for _, revision := range slices.Concat(m.written, m.jumps) {
 		want := m.at(revision)
-		err := r.Live(m.t.Context(), past.In(past.Prefix(modelPrefix)), revision, func(v *past.Version) error {
+		err := r.Live(m.t.Context(), all, revision, func(v *past.Version) error {
 			if !m.matches(want[string(v.Key)], v) {
 				return fmt.Errorf("%s has revision %d, want %d", v.Key, v.Revision, want[string(v.Key)].revision)
 			}

@@ -81,9 +81,20 @@ func (n *Node) Longer(ctx context.Context) (conns []*grpc.ClientConn) {
 		s = n.survey(ctx)
 	}
 	for _, from := range s.sources {
-		conns = append(conns, from.Conn)
+		if from.offer.Blobs != nil || n.neverPurged(ctx) { // an older release would show purged versions
+			conns = append(conns, from.Conn)
+		}
 	}
 	return conns
+}
+
+func (n *Node) neverPurged(ctx context.Context) bool {
+	st, err := n.Store(ctx)
+	if err != nil {
+		return false
+	}
+	purges, err := st.Purges(ctx)
+	return err == nil && len(purges) == 0
 }
 
 // Run copies what this node lacks, until ctx ends. While it lacks nothing, it sends no requests.
