@@ -95,14 +95,18 @@ func (d *directory) list() (map[string]int64, error) {
 // OpenSlices implements slicer.
 func (d *directory) OpenSlices() (func(context.Context, string, int64, int64) ([]byte, error), func()) {
 	return func(_ context.Context, name string, offset, length int64) ([]byte, error) {
-		file, err := os.Open(filepath.Join(d.path, name))
-		if err != nil {
-			return nil, err
-		}
 		data := make([]byte, length)
-		_, err = file.ReadAt(data, offset)
-		return data, errors.Join(err, file.Close())
+		return data, d.readAt(name, data, offset)
 	}, func() {}
+}
+
+func (d *directory) readAt(name string, data []byte, offset int64) error {
+	file, err := os.Open(filepath.Join(d.path, name))
+	if err != nil {
+		return err
+	}
+	_, err = file.ReadAt(data, offset)
+	return errors.Join(err, file.Close())
 }
 
 // Get implements Blobs.

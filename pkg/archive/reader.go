@@ -26,6 +26,7 @@ type reader struct {
 	close   func()
 	opened  map[segment]*pack.Pack
 	decoder codec.Decoder
+	sealed  []byte
 	payload []byte
 	spool   spool
 
@@ -83,14 +84,31 @@ func (r *reader) blame(s segment, err error) error {
 
 // unseal returns the payload of a plain segment. It is valid until the next call.
 func (r *reader) unseal(s segment) ([]byte, error) {
-	data, err := r.slice(s, 0, s.bytes)
+	data, err := r.readPlain(s)
 	if err != nil {
 		return nil, err
 	}
-	if r.payload, err = r.decoder.Unseal(data, r.payload[:0]); err != nil {
+	if r.payload, err = r.decoder.Unseal(data, withRoom(r.payload, s.bytes)); err != nil {
 		return nil, r.blame(s, err)
 	}
 	return r.payload, nil
+}
+
+// readPlain returns a whole segment. A merge reads many, so it reuses the memory.
+func (r *reader) readPlain(s segment) ([]byte, error) {
+	if r.spool.dir == nil {
+		return r.slice(s, 0, s.bytes)
+	}
+	r.sealed = withRoom(r.sealed, s.bytes)[:s.bytes]
+	return r.sealed, r.spool.dir.readAt(s.name(), r.sealed, 0)
+}
+
+// withRoom empties a buffer. A new one also fits slightly larger contents.
+func withRoom(buffer []byte, size int64) []byte {
+	if int64(cap(buffer)) < size {
+		return make([]byte, 0, size+size/8)
+	}
+	return buffer[:0]
 }
 
 func (r *reader) open(segments []segment) (packs []*pack.Pack, err error) {
@@ -102,6 +120,7 @@ func (r *reader) open(segments []segment) (packs []*pack.Pack, err error) {
 		}
 		packs = append(packs, r.opened[s])
 	}
+	r.sealed, r.payload = nil, nil
 	return packs, nil
 }
 
@@ -131,7 +150,7 @@ func (r *reader) openOne(s segment) (*pack.Pack, error) {
 		}
 		r.indexed[s] = p
 	}
-	file.Size, file.ReadAt = p.size(), p.slice
+	file.Size, file.ReadAt, file.Head = p.size(), p.slice, p.head
 	return pack.Open(file)
 }
 

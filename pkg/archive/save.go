@@ -32,8 +32,9 @@ type Freed struct {
 }
 
 const (
-	recordsPerRead = 1000
-	callTime       = 10 * time.Second // for one call of Blobs
+	recordsPerRead      = 1000
+	localRecordsPerRead = 100              // without round trips, memory matters more
+	callTime            = 10 * time.Second // for one call of Blobs
 
 	// After an error the deletion waits while Save tries again: for patience, or for
 	// outagePatience if a shared database cannot be read or written. In a data directory, up to
@@ -148,13 +149,18 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 		}
 	}
 	var payload []byte
+	var stream codec.Stream
+	step := localRecordsPerRead
+	if a.opt.Shared {
+		step = recordsPerRead
+	}
 	noise, unpacked := a.newNoise(c), int64(0)
 	for len(seqs) > 0 {
-		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), recordsPerRead)])
+		records, rest, err := a.records(ctx, log, seqs[:min(len(seqs), step)])
 		if err != nil {
 			return err
 		}
-		seqs = seqs[min(len(seqs), recordsPerRead)-len(rest):]
+		seqs = seqs[min(len(seqs), step)-len(rest):]
 		for i := range records {
 			r := &records[i]
 			if !events && noise.repeats(r) {
@@ -177,14 +183,16 @@ func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) er
 				payload = codec.Append(payload, noise.tallies.Record())
 			}
 		}
-		if len(payload) >= segmentBytes || len(payload) > 0 && len(seqs) == 0 {
-			if err := a.put(ctx, payload, freed.Compacted); err != nil {
+		stream.Add(payload)
+		payload = payload[:0]
+		if stream.Len() >= segmentBytes || stream.Len() > 0 && len(seqs) == 0 {
+			if err := a.put(ctx, stream.Seal(), freed.Compacted); err != nil {
 				return err
 			}
-			payload = payload[:0]
 			unpacked += a.last.bytes
 		}
-		if unpacked >= min(maxPackBytes, a.allowance(c, headroom.Noise)/4) { // one compaction can free far more than the history may take
+		if stream.Len() == 0 && unpacked >= min(maxPackBytes, a.allowance(c, headroom.Noise)/4) { // one compaction can free far more than the history may take
+			stream = codec.Stream{} // the merge needs its memory
 			a.organize(ctx)
 			unpacked = 0
 		}
@@ -254,9 +262,12 @@ func (a *Archive) verify(ctx context.Context, missing map[int64]bool, compacted 
 	return errNotKept
 }
 
-// put adds a segment.
-func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) error {
-	data := codec.Seal(payload)
+// put adds a segment, which is empty if data is nil. It does not keep data.
+func (a *Archive) put(ctx context.Context, data []byte, compacted int64) error {
+	empty := data == nil
+	if empty {
+		data = codec.Seal(nil)
+	}
 	if a.opt.Shared { // a server whose wait for the lock timed out may have added one
 		if _, err := a.look(ctx); err != nil {
 			return err
@@ -274,7 +285,7 @@ func (a *Archive) put(ctx context.Context, payload []byte, compacted int64) erro
 		err = a.writeSegment(ctx, u)
 	}
 	switch {
-	case err == nil && len(payload) > 0:
+	case err == nil && !empty:
 		delete(a.said, "break")
 		delete(a.said, "retry")
 	case err == nil:
@@ -301,6 +312,7 @@ func (a *Archive) queue(u unsaved, cause error) error {
 	if len(a.unsaved) == 0 {
 		a.opt.Logger.WithError(cause).Error("the history cannot be written; new parts wait in memory, and are lost if keelson stops before the error is fixed")
 	}
+	u.data = slices.Clone(u.data)
 	a.unsaved = append(slices.Clip(a.unsaved), u)
 	return nil
 }
@@ -332,6 +344,9 @@ func (a *Archive) writeSegment(ctx context.Context, u unsaved) error {
 func (a *Archive) write(ctx context.Context, name string, data []byte) error {
 	if err := a.confirm(ctx); err != nil {
 		return err
+	}
+	if _, ours := a.blobs.(*directory); !ours { // other Blobs may keep it
+		data = slices.Clone(data)
 	}
 	for {
 		bounded, cancel := context.WithTimeout(ctx, callTime)

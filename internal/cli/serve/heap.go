@@ -18,6 +18,9 @@ const (
 	largeHeap   = 24 << 20
 	busyBytes   = 4 << 20
 
+	// The buffers of a chore would set the peak of a small heap, so they take the place of most of its growth.
+	chorePercent = 15
+
 	// The server is quiet during a period of quietPeriod seconds in which it allocates less
 	// than quietBytes. After quietPeriods of them the value cache has expired.
 	quietPeriod  = 5
@@ -47,10 +50,7 @@ type heapPolicy struct {
 func (p *heapPolicy) step(live, allocated uint64, chore bool) (percent int, release bool) {
 	p.rate, p.lastSecond = allocated-p.lastSecond, allocated
 	p.busy = p.rate >= busyBytes && (p.busy || !chore)
-	percent = heapPercent
-	if p.busy && live < largeHeap {
-		percent = heapPercent * largeHeap / max(int(live), largeHeap/4)
-	}
+	percent = p.percent(live, chore)
 	if p.seconds++; p.seconds%quietPeriod != 0 {
 		return percent, false
 	}
@@ -59,6 +59,17 @@ func (p *heapPolicy) step(live, allocated uint64, chore bool) (percent int, rele
 	}
 	p.allocated = allocated
 	return percent, p.quiet == quietPeriods
+}
+
+func (p *heapPolicy) percent(live uint64, chore bool) int {
+	switch {
+	case live >= largeHeap:
+	case p.busy:
+		return heapPercent * largeHeap / max(int(live), largeHeap/4)
+	case chore:
+		return chorePercent
+	}
+	return heapPercent
 }
 
 // trim is called after step, and reports whether to collect a small heap early.
@@ -79,19 +90,33 @@ func manageHeap(done <-chan struct{}) {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	var policy heapPolicy
 	current, choreRan := 0, jobs.WatchChores()
+	set := func(percent int) {
+		if percent != current && os.Getenv("GOGC") == "" {
+			current = percent
+			debug.SetGCPercent(percent)
+		}
+	}
+	chores := make(chan struct{}, 1) // a chore can end before the next tick
+	jobs.OnChore(func() {
+		select {
+		case chores <- struct{}{}:
+		default:
+		}
+	})
 	for tick := time.Tick(time.Second); ; {
 		select {
 		case <-tick:
+		case <-chores:
+			metrics.Read(samples)
+			set(policy.percent(samples[0].Value.Uint64(), true))
+			continue
 		case <-done:
 			return
 		}
 		metrics.Read(samples)
 		live, allocated := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 		percent, release := policy.step(live, allocated, choreRan())
-		if percent != current && os.Getenv("GOGC") == "" {
-			current = percent
-			debug.SetGCPercent(percent)
-		}
+		set(percent)
 		if release {
 			runtime.GC() // a sync.Pool keeps its buffers for one more collection
 		}

@@ -25,7 +25,7 @@ func TestHeapPolicy(t *testing.T) {
 	}
 }
 
-// TestHeapPercent: only clients' load gives a small heap more room.
+// TestHeapPercent: only clients' load gives a small heap more room, and a chore gives it less.
 func TestHeapPercent(t *testing.T) {
 	var p heapPolicy
 	var allocated uint64
@@ -33,7 +33,7 @@ func TestHeapPercent(t *testing.T) {
 		liveMiB, allocatedMiB uint64
 		chore                 bool
 		want                  int
-	}{{8, 1, false, 50}, {8, 90, true, 50}, {8, 90, false, 150}, {8, 90, true, 150}, {0, 90, false, 200}, {900, 90, false, 50}, {8, 1, false, 50}} {
+	}{{8, 1, false, 50}, {8, 90, true, 15}, {900, 90, true, 50}, {8, 90, false, 150}, {8, 90, true, 150}, {0, 90, false, 200}, {900, 90, false, 50}, {8, 1, false, 50}} {
 		allocated += c.allocatedMiB << 20
 		if got, _ := p.step(c.liveMiB<<20, allocated, c.chore); got != c.want {
 			t.Errorf("second %d: GOGC is %d, want %d", second, got, c.want)

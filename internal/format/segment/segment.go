@@ -40,19 +40,76 @@ func Seal(payload []byte) []byte { return new(Encoder).Seal(payload) }
 // With a concurrency of 1, zstd starts no goroutines and need not be closed. It does use channels,
 // so a global pool would share them between the bubbles of testing/synctest.
 type Encoder struct {
-	zstd *zstd.Encoder
-	data []byte
+	zstd   *zstd.Encoder
+	window int
+	data   []byte
 }
 
 // Seal makes a segment of a payload. It is valid until the next call.
 func (e *Encoder) Seal(payload []byte) []byte {
-	if e.zstd == nil {
-		e.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-			zstd.WithWindowSize(1<<20), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false)) // the options are valid
+	window := smallWindow
+	if len(payload) > window {
+		window = largeWindow
+	}
+	if e.window < window {
+		e.zstd, e.window = newZstd(window), window
 	}
 	e.data = e.zstd.EncodeAll(payload, append(Reuse(e.data), format))
 	e.data = binary.BigEndian.AppendUint32(e.data, crc32.Checksum(e.data, castagnoli))
 	return e.data
+}
+
+// An encoder allocates its whole window, however small the payload.
+const (
+	smallWindow = 128 << 10
+	largeWindow = 1 << 20
+)
+
+func newZstd(window int) *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+		zstd.WithWindowSize(window), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false)) // the options are valid
+	return e
+}
+
+// Stream makes segments without holding their payloads. The zero value works, for one goroutine.
+type Stream struct {
+	zstd *zstd.Encoder
+	data appender
+	size int
+}
+
+// appender grows in smaller steps than a bytes.Buffer.
+type appender []byte
+
+func (a *appender) Write(p []byte) (int, error) {
+	*a = append(*a, p...)
+	return len(p), nil
+}
+
+// Add extends the payload.
+func (s *Stream) Add(part []byte) {
+	if len(part) == 0 {
+		return
+	}
+	if s.zstd == nil {
+		s.zstd = newZstd(largeWindow)
+	}
+	if s.size == 0 {
+		s.data = append(s.data[:0], format)
+		s.zstd.Reset(&s.data)
+	}
+	s.size += len(part)
+	_, _ = s.zstd.Write(part) // an appender never fails
+}
+
+// Len returns the size of the payload.
+func (s *Stream) Len() int { return s.size }
+
+// Seal ends a payload that is not empty. The segment is valid until the next Add.
+func (s *Stream) Seal() []byte {
+	_ = s.zstd.Close() // an appender never fails
+	s.data, s.size = binary.BigEndian.AppendUint32(s.data, crc32.Checksum(s.data, castagnoli)), 0
+	return s.data
 }
 
 // Reuse empties a buffer. It drops one that was mostly unused, so that a burst does not pin memory.
