@@ -308,6 +308,7 @@ func TestReleasedNodesShareHistory(t *testing.T) {
 	m.replace(fresh)
 	m.work()
 	m.check(m.servers...)
+	m.checkAsUser(fresh)
 	for _, x := range m.servers[:2] {
 		m.stop(x)
 		x.program = harness.KeelsonBinary(t)
@@ -318,6 +319,22 @@ func TestReleasedNodesShareHistory(t *testing.T) {
 	fresh.program = harness.PreviousBinary(t) // it reads the copy, and relays nothing
 	m.start(fresh)
 	m.check(fresh)
+}
+
+// checkAsUser checks that a user gets the history of its own keys, and no other.
+func (m *historyModel) checkAsUser(x *siteServer) {
+	etcdctl := func(line string) {
+		m.run(harness.Tool(m.t, "etcdctl"), append(strings.Fields(line), "--endpoints", x.endpoint, "--dial-timeout=1m", "--command-timeout=1m")...)
+	}
+	for _, line := range []string{
+		"user add root:pw", "user add u:pw", "role add r", "role grant-permission r read " + modelPrefix + "last", "user grant-role u r", "auth enable",
+	} {
+		etcdctl(line)
+	}
+	if log := m.keelson("log", "cm", "-n", "shop", "--user=u:pw", "--dial-timeout=1m", "--endpoints", x.endpoint); !strings.Contains(log, "created") || strings.Contains(log, "constant") {
+		m.t.Errorf("the user's log:\n%s", log)
+	}
+	etcdctl("auth disable --user=root:pw")
 }
 
 // TestHistoryOnNoNode: status names the node that has the history, and warns once that node is lost.

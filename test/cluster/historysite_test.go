@@ -75,7 +75,7 @@ func newSite(t *testing.T, kind string) *site {
 func (s *site) start(servers ...*siteServer) {
 	s.t.Helper()
 	for _, x := range servers {
-		x.Process = harness.StartProcess(s.t, s.dir, x.name, x.program, slices.Concat(x.settings, x.flags, []string{"--listen-client-urls", x.endpoint})...)
+		x.Process = harness.StartProcess(s.t, s.dir, x.name, x.program, slices.Concat(x.settings, x.flags, []string{"--bcrypt-cost=4", "--listen-client-urls", x.endpoint})...)
 	}
 	for _, x := range servers {
 		faults.Retry(s.t, x.name+" listens", func(ctx context.Context) error {

@@ -81,8 +81,8 @@ func TestGap(t *testing.T) {
 			prints(t, clitest.ExitOK, fmt.Sprint("get cm/settings -o yaml --revision=", c.last, from), "a: third")
 			prints(t, clitest.ExitOK, "get cm -o yaml --at="+at(4).Format(time.RFC3339)+from, "a: third")
 			prints(t, clitest.ExitOK, "undelete cm/gone"+from, "a: precious")
-			prints(t, clitest.ExitFailed, "undo --revision=4"+from, "configmap/gone", "configmap/settings")
-			prints(t, clitest.ExitOK, w.Status, "~gap")
+			prints(t, clitest.ExitUsage, "undo --revision=4"+from, "recreate  configmap/gone", "revert    configmap/settings")
+			prints(t, clitest.ExitOK, "status --endpoints="+w.Endpoint, "~gap")
 		})
 	}
 }

@@ -75,17 +75,11 @@ func TestStatusOfDamageThatABackupFound(t *testing.T) {
 func TestHistoryAfterRepairAdvice(t *testing.T) {
 	t.Parallel()
 	w := withDamagedValue(t)
-	data, repaired := filepath.Join(w.Dir, "data"), filepath.Join(w.Dir, "repaired")
-	if stdout, stderr, code := clitest.Run(t, nil, "repair", "--data-dir="+data); code != clitest.ExitOK || !strings.Contains(stdout, "add the history directory") {
+	data := filepath.Join(w.Dir, "data")
+	if stdout, stderr, code := clitest.Run(t, nil, "repair", "--data-dir="+data); code != clitest.ExitOK || !strings.Contains(stdout, "in the retained history") {
 		t.Fatalf("exit code %d: %s%s", code, stdout, stderr)
 	}
-	testaid.Must(t, os.Rename(data, repaired))
-	originals, err := filepath.Glob(filepath.Join(repaired, "before-repair-*"))
-	testaid.Must(t, err)
-	testaid.Must(t, os.Rename(originals[0], data))
-	testaid.Must(t, os.Rename(filepath.Join(repaired, "history"), filepath.Join(data, "history")))
 	w.Restart(t, "--history-retention=1h")
-	discardDamagedValue(t, w)
 	if stdout, stderr, _ := clitest.Run(t, nil, "get", "cm/app", "-n", "shop", "--revision=2", "--from="+w.Endpoint); !strings.Contains(stdout, "still intact") {
 		t.Errorf("the earlier version is not found: %s%s", stdout, stderr)
 	}
