@@ -120,7 +120,12 @@ func (h *Carried) bridge(ctx context.Context, r Restore) error {
 		next.after, payload = next.through, payload[:0]
 		return err
 	}
+	heartbeats := noise{tallies: make(pack.Tallies)}
 	err := f.freed(ctx, r.Data, raised, func(record *eventlog.Record) error {
+		if f.keyOf(record).noise && !f.events {
+			payload = heartbeats.count(payload, record)
+			return nil
+		}
 		payload = codec.Append(payload, record)
 		if len(payload) < segmentBytes {
 			return nil
@@ -130,6 +135,7 @@ func (h *Carried) bridge(ctx context.Context, r Restore) error {
 	if err != nil {
 		return err
 	}
+	payload = codec.Append(payload, heartbeats.tallies.Record())
 	return flush()
 }
 

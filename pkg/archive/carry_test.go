@@ -122,3 +122,21 @@ func TestCarry(t *testing.T) {
 		})
 	}
 }
+
+// stopping is a log whose server stops while a compaction reads it.
+type stopping struct{ stop func() }
+
+func (s stopping) Records(ctx context.Context, seqs []int64) ([]eventlog.Record, []int64, error) {
+	s.stop()
+	return new(records).Records(ctx, seqs)
+}
+
+func TestStopBeforeMerge(t *testing.T) {
+	a, _ := start(t, InDirectory(t.TempDir()), options(), 0)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	a.Save(ctx, stopping{stop}, Freed{Compacted: 10, Seqs: seqs(1, 10), Complete: true})()
+	if c := stored(t, a.blobs); len(c.complete(c.segments)) != 1 {
+		t.Errorf("the compaction is not recorded as finished: %+v", c)
+	}
+}

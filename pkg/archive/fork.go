@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -121,9 +122,10 @@ func (f *fork) unseen() bool { return f.revision < f.restored.Compacted }
 func (f *fork) keyOf(r *eventlog.Record) *forkedKey {
 	k := f.keys[string(r.Key)]
 	if k == nil {
-		k = &forkedKey{noise: IsNoise(r.Key)}
+		k = new(forkedKey)
 		f.keys[string(r.Key)] = k
 	}
+	k.noise = k.noise || kubemeta.IsHeartbeat(r.Key, r.Value, r.Lease != 0)
 	return k
 }
 
@@ -204,7 +206,7 @@ const inferredSub = math.MaxInt32
 // of a key come in order.
 func (f *fork) freed(ctx context.Context, restored Data, raised bool, fn func(*eventlog.Record) error) error {
 	emit := func(r eventlog.Record, wanted bool) error {
-		if !wanted || f.keyOf(&r).noise && !f.events {
+		if !wanted {
 			return nil
 		}
 		r.Seq, r.Time = 0, cmp.Or(r.Time, f.versions[r.Revision].time)

@@ -133,6 +133,7 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 	}
 	if freed.Complete {
 		a.base, a.finished = max(a.base, freed.Compacted), a.last.number
+		a.renew(ctx, c) // before the merge, which a stop interrupts: a restore trusts only finished compactions
 		a.maintain(ctx)
 	}
 	return nil

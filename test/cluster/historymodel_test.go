@@ -179,7 +179,12 @@ func (m *historyModel) continueFrom(l timeline) {
 
 func (m *historyModel) lose() {
 	kept := m.clone()
-	m.loseWrites(m.work)
+	m.loseWrites(func() {
+		m.work()
+		if m.database == nil { // a repair cannot complete a lost compaction that the history has only in part
+			m.check(m.servers...)
+		}
+	})
 	m.continueFrom(kept)
 }
 
