@@ -89,7 +89,7 @@ func TestDamagedHistory(t *testing.T) {
 	testaid.Must(t, os.Rename(segment, filepath.Join(dir, name)))
 	clitest.Prints(t, clitest.ExitOK, "check"+data, "all is well")
 	clitest.Prints(t, clitest.ExitOK, "get --raw /k --from="+dir+"/data", "later")
-	clitest.Prints(t, clitest.ExitOK, "repair --bump-revision=10"+data, "restarts at the new revision")
+	clitest.Prints(t, clitest.ExitOK, "repair --bump-revision=10"+data, "continues with a gap")
 }
 
 // TestHistoryGap: check warns if versions are missing from the middle or the end of the history.
