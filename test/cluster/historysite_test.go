@@ -170,6 +170,7 @@ func (s *site) loseWrites(write func()) {
 		s.stop(x)
 		s.run("sh", "-ec", "rm n0/keelson.db*; mv saved/* n0; rmdir saved")
 		s.keelson("repair", "--data-dir", x.data, "--bump-revision=1000")
+		s.run("sh", "-ec", "rm -r n0/before-repair-*") // a purge would ask for that
 		s.start(x)
 		return
 	}
