@@ -57,7 +57,10 @@ func ParseTimeFlag(flag, text string, now time.Time) (time.Time, error) {
 	if zone := os.Getenv("TZ"); (posixRule.MatchString(zone) || misspelled(zone)) && now.Location().String() == "UTC" {
 		return time.Time{}, config.Usagef("%s %q: keelson cannot use TZ=%s: write the time with its offset, as in 2026-01-02T10:15:00+01:00", flag, text, zone)
 	}
-	// Only UTC is accepted by name: other abbreviations are ambiguous.
+	// Only UTC and the local zone are accepted by name: other abbreviations are ambiguous.
+	if t, err := time.ParseInLocation(time.DateTime+" MST", text, now.Location()); err == nil && t.Location() == now.Location() {
+		return t, nil
+	}
 	dated := strings.Replace(utcSuffix.ReplaceAllString(text, "Z"), "T", " ", 1)
 	for _, clock := range []string{"15:04:05", "15:04"} {
 		if t, err := time.Parse(clock, text); err == nil {

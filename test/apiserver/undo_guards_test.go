@@ -165,7 +165,7 @@ func TestUndoAfterKeyRotation(t *testing.T) {
 	setKeys("a")
 	withKeys := "--encryption-provider-config=" + config
 	i := incident{startCluster(t, harness.Keelson, withKeys), t, "shop"}
-	i.run("k create ns $NS; secret kubectl AAAA; k create cm settings --from-literal=mode=good")
+	i.run("k create ns $NS; secret kubectl AAAA; k create secret generic applied --from-literal=a=b --save-config; k create cm settings --from-literal=mode=good")
 	undo := i.undo()
 	setKeys("b", "a")
 	i.api.Kill()

@@ -44,6 +44,7 @@ func TestUndoIncidents(t *testing.T) {
 		{"larger-disk", incident.largerDisk},
 		{"quota", incident.quota},
 		{"deleted-lock", incident.deletedLock},
+		{"adopted", incident.adopted},
 		// Next steps.
 		{"stuck-namespace", incident.stuckNamespace},
 		{"replaced-claim", incident.replacedClaim},
@@ -287,6 +288,16 @@ func (i incident) deletedLock() {
 	for range 2 {
 		i.run(undo + "\n" + repaired + "is cm/lock data.leader new")
 	}
+}
+
+// adopted also undoes the undo after a colleague has continued to work.
+func (i incident) adopted() {
+	i.run("secret kubectl AAAA")
+	undo := i.undo()
+	i.run(spoil + argo + `edit db-operator secret/login "metadata: {$(owner ship/argo)}"`)
+	out := i.run(undo + " --include=data")
+	i.await("gone ship/argo && k get secret/login && is secret/login metadata.ownerReferences ''")
+	i.run("k create cm colleague --from-literal=a=b; " + lastLine(out) + " --yes; is cm/settings data.mode bad; k get cm/colleague ship/argo")
 }
 
 func (i incident) otherSize() {

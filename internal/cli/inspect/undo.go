@@ -203,10 +203,13 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 			u.revert += " --include=" + string(reason)
 		}
 	}
-	if slices.ContainsFunc(plan.Writers, func(v writers.Verdict) bool { return v.Role() != writers.Person && u.request.By.Match(v.Writer) }) {
-		by := slices.Concat(u.request.By, writers.Names{decide.FieldManager, restore.FieldManager, writers.Text(nil)})
-		u.revert += " --by=" + shellquote.Word(strings.Join(by, ","))
+	by := []string{decide.FieldManager, restore.FieldManager, writers.Text(nil)} // the later work of others stays
+	for _, v := range plan.Writers {
+		if v.Role() != writers.Person && u.request.By.Match(v.Writer) {
+			by = append(by, v.Writer)
+		}
 	}
+	u.revert += " --by=" + shellquote.Word(strings.Join(by, ","))
 }
 
 // review checks and prints the plan. It fails if the plan must not be applied.

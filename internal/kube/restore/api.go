@@ -205,11 +205,14 @@ func (r *API) Write(ctx context.Context, method, path string, body any) (map[str
 	return answer, err
 }
 
-// Delete deletes exactly this version of an object, and then its dependents.
-func (r *API) Delete(ctx context.Context, path string, current map[string]any) error {
+// Delete deletes exactly this version of an object, and unless it is to orphan them, its dependents.
+func (r *API) Delete(ctx context.Context, path string, current map[string]any, orphan bool) error {
 	options := map[string]any{
 		"preconditions":     map[string]any{"uid": uidOf(current), "resourceVersion": nested.String(current, "metadata", "resourceVersion")},
 		"propagationPolicy": "Background",
+	}
+	if orphan {
+		options["propagationPolicy"] = "Orphan"
 	}
 	if r.dryRun { // the API server ignores the query of a deletion that has a body
 		options["dryRun"] = []string{"All"}

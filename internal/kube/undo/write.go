@@ -29,7 +29,7 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		if why := o.step.Loss(current); why != "" {
 			return errors.New(why)
 		}
-		return r.api.Delete(ctx, path, current)
+		return r.api.Delete(ctx, path, current, o.step.Orphans)
 	})
 	if client.Code(err) == http.StatusNotFound { // it may have gone with its owner
 		return nil

@@ -34,6 +34,8 @@ func (d *decider) causeOf(it *item, staying bool) Cause {
 		v := it.evidence.Judge(it.subject, event, nil)
 		c.Manager = v.Writer
 		d.explain(v)
+	} else if slices.ContainsFunc(edits, func(e Edit) bool { return len(it.writersOf(e)) == 0 }) {
+		c.By = append(c.By, writers.Text(nil))
 	}
 	return c
 }

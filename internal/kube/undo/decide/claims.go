@@ -119,7 +119,7 @@ func (d *decider) replacedOwner(claim *item) *item {
 			continue
 		}
 		risky := func(n *node) bool { return n.created <= d.Revision || n.precious && !n.Is("PersistentVolumeClaim") }
-		if loss(&it.Object, it.Now.Fields) == "" && d.Graph.dependent(it.Now.Fields, risky) == nil {
+		if lossOf(&it.Object, it.Now.Fields) == "" && d.Graph.dependent(it.Now.Fields, risky) == nil {
 			return it
 		}
 	}

@@ -20,8 +20,8 @@ func holdsData(r object.Resource) bool {
 	return snapshot || slices.Contains([]string{"PersistentVolumeClaim", "PersistentVolume", "Namespace", "CustomResourceDefinition"}, r.Kind)
 }
 
-// loss says how deleting an object can destroy data, apart from its dependents; "" if it cannot.
-func loss(o *Object, fields map[string]any) string {
+// lossOf says how deleting an object can destroy data, apart from its dependents; "" if it cannot.
+func lossOf(o *Object, fields map[string]any) string {
 	switch finalizers := nested.List(fields, "metadata", "finalizers"); {
 	case holdsData(o.Resource):
 		return "it may hold data"
@@ -46,12 +46,12 @@ func (it *item) Loss(current map[string]any) string {
 	if it.request.includes(Data) {
 		return ""
 	}
-	return loss(&it.Object, current)
+	return lossOf(&it.Object, current)
 }
 
-// lossByDeletion is loss with the object's dependents, which may also be older objects that it has adopted.
+// lossByDeletion is lossOf with the object's dependents, which may also be older objects that it has adopted.
 func (d *decider) lossByDeletion(it *item) string {
-	if why := loss(&it.Object, it.Now.Fields); why != "" {
+	if why := lossOf(&it.Object, it.Now.Fields); why != "" {
 		return why
 	}
 	if n := d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.precious || n.created <= d.Revision }); n != nil {
@@ -74,12 +74,25 @@ func (d *decider) gainedClaim(it *item) *node {
 // keepDependencies spares what the objects that stay for their data still need, such as a database's password.
 func (d *decider) keepDependencies() {
 	d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(s *Step) bool {
-		i := slices.IndexFunc(d.kept, func(kept *item) bool { return s.Action == Delete && kept.mayNeed(&s.Object) })
+		i := slices.IndexFunc(d.kept, func(kept *item) bool {
+			return s.Action == Delete && (kept.mayNeed(&s.Object) || d.mayUnlock(s.item, kept))
+		})
 		if i >= 0 {
 			s.step = nil
 			d.leave(Data, s.item, "not deleted: "+d.kept[i].Title+" stays, and may need it")
 		}
 		return i >= 0
+	})
+}
+
+// mayUnlock reports whether a workload uses a Secret together with an object that stays, such as a claim.
+func (d *decider) mayUnlock(secret, kept *item) bool {
+	return secret.Is("Secret") && slices.ContainsFunc(d.items, func(user *item) bool {
+		if user.Namespace != kept.Namespace || !user.IsWorkload() || !user.mayNeed(&secret.Object) {
+			return false
+		}
+		fromTemplate := user.Is("StatefulSet") && strings.Contains(kept.Name, "-"+user.Name+"-")
+		return fromTemplate || strings.Contains(ValueText(user.Now.Fields["spec"]), `"claimName":`+ValueText(kept.Name))
 	})
 }
 

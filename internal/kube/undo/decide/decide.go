@@ -86,7 +86,9 @@ func (d *decider) decideUnknown(it *item) {
 }
 
 func (d *decider) planDeletion(it *item) {
+	const destroysData = "MAY DESTROY DATA: "
 	loss := d.lossByDeletion(it)
+	adopted := d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.created <= d.Revision })
 	switch spared := d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.spared }); {
 	case it.err() != nil:
 		d.decideUnknown(it)
@@ -97,8 +99,14 @@ func (d *decider) planDeletion(it *item) {
 		d.kept = append(d.kept, it)
 	case it.obstacle != "":
 		d.refuse(it, it.obstacle)
+	case adopted != nil:
+		d.add(Delete, it, nil, "what it owns stays, because "+adopted.Title+" is older")
+		it.step.Orphans = true
+		if own := lossOf(&it.Object, it.Now.Fields); own != "" {
+			it.step.Notes = append(it.step.Notes, destroysData+own)
+		}
 	case loss != "":
-		d.add(Delete, it, nil, "MAY DESTROY DATA: "+loss)
+		d.add(Delete, it, nil, destroysData+loss)
 	default:
 		d.add(Delete, it, nil)
 	}

@@ -19,7 +19,7 @@ type node struct {
 	Object
 	uid, owner string
 	created    int64
-	precious   bool   // see loss
+	precious   bool   // see lossOf
 	spared     bool   // the user has excluded or protected it
 	turnover   bool   // only set for a dependent
 	volume     string // of a claim
@@ -38,7 +38,7 @@ func (g *Graph) Add(o *Live) {
 		return
 	}
 	protected, _ := protection(o.Fields)
-	n := &node{Object: o.Object, uid: uidOf(o.Fields), created: o.Created, precious: loss(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
+	n := &node{Object: o.Object, uid: uidOf(o.Fields), created: o.Created, precious: lossOf(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
 	g.byUID[n.uid] = n
 	for _, ref := range ownersOf(o.Fields) {
 		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)

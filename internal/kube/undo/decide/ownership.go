@@ -44,6 +44,9 @@ func (it *item) holders(reasons []Reason, fields map[string]any) (all holders) {
 // It follows the edits, so that a field which a person has overwritten gets the controller's last value.
 func (it *item) withFieldsOf(reasons []Reason, earlier, now map[string]any) map[string]any {
 	o := ownership{before: it.holders(reasons, it.Then.Fields), byDefault: slices.Contains(reasons, it.reasonToLeave(writers.Changed, nil))}
+	if it.Is("Node") {
+		o.before = append(o.before, kubeletLabels(it.Then.Fields)...)
+	}
 	advance := func(version map[string]any) {
 		o.after = it.holders(reasons, version)
 		earlier = nested.Map(o.revert(earlier, it.view(version)))
@@ -62,6 +65,17 @@ func (it *item) withFieldsOf(reasons []Reason, earlier, now map[string]any) map[
 	}
 	advance(now)
 	return earlier
+}
+
+// kubeletLabels makes a person a holder of the labels with which a node has registered. The kubelet never removes them.
+func kubeletLabels(node map[string]any) (all holders) {
+	labels := Path{"f:metadata", "f:labels"}
+	for _, entry := range writers.Entries(node) {
+		if slices.Contains([]string{"kubelet", "k3s"}, nested.String(entry, "manager")) {
+			all = append(all, holder{fields: nested.Map(labels.replace(nil, labels.in(nested.Map(entry, "fieldsV1"))))})
+		}
+	}
+	return all
 }
 
 // removedBy makes the writer of an edit a holder of the fields that it has removed. managedFields forget them.

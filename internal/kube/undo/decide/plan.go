@@ -79,6 +79,8 @@ type Step struct {
 	Target map[string]any // the object to write; nil to recreate it exactly as it was
 	Notes  []string
 	First  bool // admission of other steps may depend on it
+
+	Orphans bool // its deletion leaves the dependents
 }
 
 // Cause says what has happened to an object.

@@ -98,7 +98,10 @@ func (d *decider) findProtectedNamespaces() {
 
 // Untouched reports whether an object's managedFields show that nobody has set a field after a time.
 func Untouched(fields map[string]any, since time.Time) bool {
-	last := change.Last(fields).At
+	// Keys are rotated with kubectl replace, which rewrites this annotation.
+	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + restore.LastApplied}.replace(nil, map[string]any{}))
+	entries := slices.DeleteFunc(slices.Clone(writers.Entries(fields)), func(entry any) bool { return Same(nested.Map(entry, "fieldsV1"), record) })
+	last := change.Last(map[string]any{"metadata": map[string]any{"managedFields": entries}}).At
 	return !last.IsZero() && !last.After(since)
 }
 
@@ -132,7 +135,7 @@ func (it *item) attribute() {
 	for i, e := range it.Edits {
 		switch by := it.writersOf(e); {
 		case e.Gap:
-		case it.request.By.Match(by...):
+		case it.requested(e):
 			it.skip, it.Then, it.Edits = "", e.Before, it.Edits[i:]
 			if e.Event == writers.Created { // a replacement, as by kubectl replace --force or a hook of Helm
 				it.Then = intact
@@ -148,9 +151,13 @@ func (it *item) attribute() {
 	}
 }
 
+func (it *item) requested(e Edit) bool {
+	return it.request.By.Match(e.By...) || it.request.By.Match(it.writersOf(e)...)
+}
+
 func (it *item) findConflict() {
 	for _, e := range it.Edits {
-		if by := it.writersOf(e); !it.request.By.Match(by...) && it.reasonToLeave(e.Event, by) == "" {
+		if by := it.writersOf(e); !it.requested(e) && it.reasonToLeave(e.Event, by) == "" {
 			it.obstacle = fmt.Sprintf("conflict with a later change by %s at revision %d (%s)", writers.Text(by), e.Revision, e.Text)
 			return
 		}
