@@ -170,6 +170,9 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	if err == nil {
 		plan, err = undo.New(ctx, all.Store, *r)
 	}
+	if errors.Is(err, objects.ErrArgument) {
+		return nil, config.Usagef("%s", err)
+	}
 	if mid, ok := errors.AsType[*decide.MidReleaseError](err); ok {
 		return nil, fmt.Errorf("%w; to go back to before it began, run:\n  %s --revision=%d", err, all.CommandWithout("at", "revision"), mid.Before)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -223,7 +224,7 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 	first := make(map[scope]int64) // where the earliest deletion of a root began
 	anywhere := false              // a root may own objects in any namespace, as a k3s Node owns its password
 	for _, root := range roots {
-		s := scope{root.namespace, isCustom(root.resource)}
+		s := scope{root.namespace, writers.IsCustom(root.resource)}
 		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
 		anywhere = anywhere || s.namespace == "" && root.resource.Kind != "Namespace"
 	}

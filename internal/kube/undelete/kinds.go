@@ -42,8 +42,6 @@ func createdAtStart(e *objects.Entry) bool {
 	return e.Resource.Kind == "APIService" && labels["kube-aggregator.kubernetes.io/automanaged"] == "onstart"
 }
 
-func isCustom(r object.Resource) bool { return r.Name != "" && r.Kind == "" }
-
 func isJob(r object.Resource) bool { return r.Group == "batch" && r.Name == "jobs" }
 
 // completes reports whether a condition of a Job says that it has succeeded.

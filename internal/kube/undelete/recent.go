@@ -45,7 +45,7 @@ func Recent(ctx context.Context, store *objects.Store, s past.Selection) ([]*obj
 			}
 			lines[e.Key].Change += " with " + objects.Count(n-len(lines), "object", "objects")
 		}
-		if contents[e.Namespace] = append(contents[e.Namespace], e.Key); isCustom(e.Resource) {
+		if contents[e.Namespace] = append(contents[e.Namespace], e.Key); writers.IsCustom(e.Resource) {
 			contents[e.Group()] = append(contents[e.Group()], e.Key)
 		}
 		return nil

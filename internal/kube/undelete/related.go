@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -180,7 +181,7 @@ func (p *planner) definitionKey(r object.Resource) string {
 // otherDefinition returns the key of a custom resource's definition, unless that is restored with it.
 func (p *planner) otherDefinition(c *candidate) []string {
 	key := p.definitionKey(c.resource)
-	return when(isCustom(c.resource) && (p.byKey[key] == nil || p.byKey[key].exists()), key)
+	return when(writers.IsCustom(c.resource) && (p.byKey[key] == nil || p.byKey[key].exists()), key)
 }
 
 // findDefinitions finds the definitions that the custom resources will be created under: those
@@ -188,7 +189,7 @@ func (p *planner) otherDefinition(c *candidate) []string {
 func (p *planner) findDefinitions() {
 	restored := make(map[string]bool)
 	for _, c := range p.candidates {
-		if isCustom(c.resource) {
+		if writers.IsCustom(c.resource) {
 			restored[p.definitionKey(c.resource)] = p.otherDefinition(c) == nil
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -195,7 +196,7 @@ func (p *planner) noteNoContents(selected []*candidate) {
 // would replace with new ones.
 func (p *planner) noteNoDependents() {
 	for _, c := range p.candidates {
-		if e := p.parse(c.key); (isCustom(c.resource) || c.resource.Kind == "StatefulSet") && p.byKey[p.Prefix+"namespaces/"+e.Namespace] == nil {
+		if e := p.parse(c.key); (writers.IsCustom(c.resource) || c.resource.Kind == "StatefulSet") && p.byKey[p.Prefix+"namespaces/"+e.Namespace] == nil {
 			p.warnf("--revision and --at restore no dependents; if %s owned claims or Secrets that are gone, name them as well", e.FullTitle())
 			return
 		}
