@@ -257,6 +257,9 @@ const unknown = "unknown"
 // FormatTime formats a time as Kubernetes does.
 func FormatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
+// LocalTime formats a time that people may type again, in the zone in which --at reads it.
+func LocalTime(at time.Time) string { return at.Local().Format(time.RFC3339) }
+
 // ParseTime is the inverse of FormatTime. It returns zero for any other text.
 func ParseTime(text string) time.Time {
 	at, _ := time.Parse(time.RFC3339, text)
@@ -274,9 +277,9 @@ func (l *LogLine) at() string {
 	return fmt.Sprint(l.Revision)
 }
 
-// when returns the time, or the times before and after. It uses the local zone, as --at does.
+// when returns the time, or the times before and after.
 func (l *LogLine) when() string {
-	local := func(stamp string) string { return ParseTime(stamp).Local().Format(time.RFC3339) }
+	local := func(stamp string) string { return LocalTime(ParseTime(stamp)) }
 	switch {
 	case l.Time != "":
 		return local(l.Time)

@@ -37,7 +37,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 		if !until.Before(g.Ended) {
 			known = max(known, g.Until)
 		} else if !g.Began.IsZero() && until.Unix() > g.Began.Unix() {
-			known, refused = g.After, g.Refuse(FormatTime(until))
+			known, refused = g.After, g.Refuse(LocalTime(until))
 		}
 	}
 	err := o.Versions(ctx, dated, func(v *past.Version) error {
@@ -62,7 +62,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			}
 		case at.After(until), v.After.After(until):
 			if !at.IsZero() {
-				oldest += ", and the oldest time to select is " + FormatTime(at.Add(time.Second-1))
+				oldest += ", and the oldest time to select is " + LocalTime(at.Add(time.Second-1))
 			}
 			if over = v.Revision; v.Time.IsZero() && !v.After.After(until) {
 				overAt = at
@@ -80,15 +80,15 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 	}
 	if newest = max(newest, known); misdated > newest {
 		warn("a clock was wrong, so the selected state may be too old: revision %d is dated %s, but the later revision %d is dated %s or earlier; "+
-			"check with keelson log, and select a revision instead of a time", over, FormatTime(overAt), misdated, FormatTime(until))
+			"check with keelson log, and select a revision instead of a time", over, LocalTime(overAt), misdated, LocalTime(until))
 	}
 	if newest != 0 && newest <= gap {
 		warn("the history has a gap after revision %d, so the selected state may be much older than %s; keelson log shows the known changes",
-			gap, FormatTime(until))
+			gap, LocalTime(until))
 	}
 	if err == nil && newest == 0 {
 		err = ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s; a backup may have it",
-			o.Name, FormatTime(until), oldest)
+			o.Name, LocalTime(until), oldest)
 	}
 	return newest, err
 }
