@@ -29,7 +29,7 @@ func TestHistoryRoundTrips(t *testing.T) {
 		most             int64
 	}{
 		{"log --summary -n " + aged.Namespace, "kubectl-edit", 20},
-		{"undelete ns/" + aged.Deleted, "app-9", 70},
+		{"undelete ns/" + aged.Deleted, "app-9", 40},
 		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 20},
 	} {
 		var trips int64

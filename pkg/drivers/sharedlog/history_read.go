@@ -12,6 +12,9 @@ import (
 // sharedConnTime is short, because only a new connection notices that another host has become the primary.
 const sharedConnTime = 3 * time.Second
 
+// maxFetchedBytes bounds what a connection remembers.
+const maxFetchedBytes = 12 << 20
+
 // sharedConn keeps a connection between the reads of a question, since opening one takes many round trips.
 type sharedConn struct {
 	mu   sync.Mutex
@@ -22,6 +25,10 @@ type timedConn struct {
 	*sql.DB
 	expires time.Time
 	closer  *time.Timer // runs while it is idle
+
+	// The steps of a question read the same indexes, and a blob never changes.
+	fetched map[pack.Extent][]byte
+	bytes   int64
 }
 
 // take returns the idle connection, or nil.
@@ -54,27 +61,28 @@ func (s *sharedConn) use(c *timedConn, fn func(*sql.DB) error) error {
 
 func (c *timedConn) close() {
 	if c != nil {
+		c.fetched = nil
 		_ = c.Close() // it has only read
 	}
 }
 
-func (h *History) withReader(fn func(*sql.DB) error) error {
+func (h *History) withReader(fn func(*timedConn) error) error {
 	c := h.reader.take()
 	if c == nil {
 		db, err := h.Open(false)
 		if err != nil {
 			return err
 		}
-		c = &timedConn{DB: db, expires: time.Now().Add(sharedConnTime)}
+		c = &timedConn{DB: db, expires: time.Now().Add(sharedConnTime), fetched: make(map[pack.Extent][]byte)}
 	}
-	return h.reader.use(c, fn)
+	return h.reader.use(c, func(*sql.DB) error { return fn(c) })
 }
 
 // OpenSlices returns a function that reads parts of blobs. After an error, the caller tries Get. It calls done at the end.
 func (h *History) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
 	return func(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-		err = h.withReader(func(db *sql.DB) error {
-			return db.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
+		err = h.withReader(func(c *timedConn) error {
+			return c.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
 		})
 		return data, err
 	}, func() {}
@@ -86,22 +94,38 @@ func (h *History) Fetch(ctx context.Context, extents []pack.Extent) [][]byte {
 	if h.SQL.Slices == "" {
 		return parts
 	}
-	positions, lengths, names := make([]int64, len(extents)), make([]int64, len(extents)), make([]string, len(extents))
+	_ = h.withReader(func(c *timedConn) error { return c.fetch(ctx, h.SQL.Slices, extents, parts) }) // reading a part alone reports the error
+	return parts
+}
+
+func (c *timedConn) fetch(ctx context.Context, query string, extents []pack.Extent, parts [][]byte) error {
+	var missing []int
+	var positions, lengths []int64
+	var names []string
 	for i, e := range extents {
-		positions[i], lengths[i], names[i] = e.Offset+1, e.Length, e.Name
+		parts[i] = c.fetched[e]
+		if parts[i] == nil {
+			missing = append(missing, i)
+			positions, lengths, names = append(positions, e.Offset+1), append(lengths, e.Length), append(names, e.Name)
+		}
 	}
-	_ = h.withReader(func(db *sql.DB) error { // reading a missing part alone reports the error
-		rows, err := db.QueryContext(ctx, h.SQL.Slices, positions, lengths, names)
-		if err != nil {
+	if len(missing) == 0 {
+		return nil
+	}
+	rows, err := c.QueryContext(ctx, query, positions, lengths, names)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for ; rows.Next() && len(missing) > 0; missing = missing[1:] {
+		i := missing[0]
+		if err := rows.Scan(&parts[i]); err != nil {
 			return err
 		}
-		defer rows.Close()
-		for i := 0; rows.Next() && i < len(parts); i++ {
-			if err := rows.Scan(&parts[i]); err != nil {
-				return err
-			}
+		c.bytes += extents[i].Length
+		if c.bytes <= maxFetchedBytes {
+			c.fetched[extents[i]] = parts[i]
 		}
-		return rows.Err()
-	})
-	return parts
+	}
+	return rows.Err()
 }
