@@ -126,6 +126,7 @@ func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 	case err != nil:
 		return nil, err
 	case queries:
+		s.keelson = true
 		return &queryReader{l, s.callVersions, make(map[Range][][]byte)}, nil
 	}
 	return &historyReader{l, s}, nil

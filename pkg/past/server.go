@@ -29,6 +29,7 @@ type server struct {
 	keys      *remote.Reader
 	compacted int64
 	oldEtcd   bool // see isOldEtcd
+	keelson   bool
 }
 
 // OfServer returns a Reader of the server that client is connected to. The Reader shows what
@@ -114,26 +115,39 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 		keys = s.keys.At(revision)
 	}
 	for i, r := range sel.Ranges {
-		read := func(from, end string) error {
-			return keys.Each(ctx, from, end, func(kv *mvccpb.KeyValue) error {
-				if first, ok := sel.find(kv.Key); !ok || first != i {
-					return nil
-				}
-				v := versionOfKV(kv)
-				return fn(&v)
-			})
+		visit := func(kv *mvccpb.KeyValue) error {
+			if first, ok := sel.find(kv.Key); !ok || first != i {
+				return nil
+			}
+			v := versionOfKV(kv)
+			return fn(&v)
 		}
 		var err error
 		if sel.Match == nil {
-			err = read(r.From, r.End)
+			err = keys.Each(ctx, r.From, r.End, visit)
 		} else {
-			err = readMatchingRuns(ctx, keys, r, sel.Match, read)
+			err = readMatchingRuns(ctx, keys, r, sel.Match, func(from, end string) error { return s.readRun(ctx, keys, from, end, visit) })
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readRun reads keys that a listing has just found. The revision is fixed, so keelson need not ask its
+// database for the newest one each time, unless the request reaches a server that lags behind.
+func (s *server) readRun(ctx context.Context, keys *remote.Reader, from, end string, fn func(*mvccpb.KeyValue) error) error {
+	if s.keelson {
+		err := keys.Each(ctx, from, end, func(kv *mvccpb.KeyValue) error {
+			from = Key(string(kv.Key)).End
+			return fn(kv)
+		}, clientv3.WithSerializable())
+		if !errors.Is(err, rpctypes.ErrFutureRev) {
+			return err
+		}
+	}
+	return keys.Each(ctx, from, end, fn)
 }
 
 // readMatchingRuns lists the keys of r without values, and calls read for each run of neighbours that

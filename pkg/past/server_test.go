@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -80,4 +81,36 @@ func TestOldEtcd(t *testing.T) {
 	_, err = c.Compact(t.Context(), 5)
 	testaid.Must(t, err)
 	expect("3.5.0", 5, "")
+}
+
+// TestRunsFromLaggingServer: runs of keys are read without a fence, and again with one if the server lags behind.
+func TestRunsFromLaggingServer(t *testing.T) {
+	c := startServer(t)()
+	t.Cleanup(func() { _ = c.Close() })
+	for _, key := range []string{"/a", "/b", "/c"} {
+		put(t, c, key, key)
+	}
+	unfenced := 0
+	lag := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if r, ok := req.(*pb.RangeRequest); ok && r.Serializable && r.Revision > 0 {
+			unfenced++
+			if unfenced == 1 {
+				return rpctypes.ErrGRPCFutureRev
+			}
+		}
+		return invoke(ctx, method, req, reply, cc, opts...)
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lag)}})
+	testaid.Must(t, err)
+	r, err := OfServer(t.Context(), client)
+	testaid.Must(t, err)
+	got, sel := "", Selection{Ranges: []Range{Prefix("/")}, Match: func(key []byte) bool { return string(key) != "/b" }}
+	testaid.Must(t, r.Live(t.Context(), sel, 0, func(v *Version) error {
+		got += string(v.Value)
+		return nil
+	}))
+	if got != "/a/c" || unfenced != 2 {
+		t.Errorf("read %q, with %d requests without a fence", got, unfenced)
+	}
+	testaid.Must(t, r.Close())
 }

@@ -64,12 +64,12 @@ func (h *History) with(standby bool, fn func(*sql.DB) error) error {
 }
 
 // read is with for a call that changes nothing.
-func (h *History) read(ctx context.Context, fn func(db *sql.DB) error) error {
-	err := h.with(false, fn)
+func (h *History) read(ctx context.Context, fn func(*timedConn) error) error {
+	err := h.withReader(fn)
 	if err == nil || errors.Is(err, archive.ErrDropped) || ctx.Err() != nil {
 		return err
 	}
-	if h.with(true, fn) == nil {
+	if h.with(true, func(db *sql.DB) error { return fn(&timedConn{DB: db}) }) == nil {
 		return nil
 	}
 	return err
@@ -102,8 +102,13 @@ func (h *History) Put(ctx context.Context, name string, data []byte) error {
 
 // List implements archive.Blobs.
 func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) {
-	list := func(db *sql.DB) error {
+	err = h.read(ctx, func(db *timedConn) (err error) {
 		sizes = make(map[string]int64)
+		if !db.hasTable {
+			if db.hasTable, err = h.exists(ctx, db.DB); err != nil || !db.hasTable {
+				return err
+			}
+		}
 		rows, err := db.QueryContext(ctx, h.SQL.List)
 		if err != nil {
 			return err
@@ -118,23 +123,13 @@ func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) 
 			sizes[name] = size
 		}
 		return rows.Err()
-	}
-	if c := h.reader.take(); c != nil && h.reader.use(c, list) == nil {
-		return sizes, nil
-	}
-	err = h.read(ctx, func(db *sql.DB) error {
-		sizes = make(map[string]int64)
-		if there, err := h.exists(ctx, db); err != nil || !there {
-			return err
-		}
-		return list(db)
 	})
 	return sizes, err
 }
 
 // Get implements archive.Blobs.
 func (h *History) Get(ctx context.Context, name string) (data []byte, err error) {
-	err = h.read(ctx, func(db *sql.DB) error {
+	err = h.read(ctx, func(db *timedConn) error {
 		err := db.QueryRowContext(ctx, h.SQL.Get, name).Scan(&data)
 		if errors.Is(err, sql.ErrNoRows) {
 			return archive.ErrDropped

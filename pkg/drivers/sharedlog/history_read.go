@@ -12,6 +12,9 @@ import (
 // sharedConnTime is short, because only a new connection notices that another host has become the primary.
 const sharedConnTime = 3 * time.Second
 
+// listingIdleTime applies before the first Fetch: most listings are housekeeping, and no question follows.
+const listingIdleTime = 200 * time.Millisecond
+
 // maxFetchedBytes bounds what a connection remembers.
 const maxFetchedBytes = 12 << 20
 
@@ -23,8 +26,9 @@ type sharedConn struct {
 
 type timedConn struct {
 	*sql.DB
-	expires time.Time
-	closer  *time.Timer // runs while it is idle
+	hasTable bool
+	expires  time.Time
+	closer   *time.Timer // runs while it is idle
 
 	// The steps of a question read the same indexes, and a blob never changes.
 	fetched map[pack.Extent][]byte
@@ -44,12 +48,16 @@ func (s *sharedConn) take() *timedConn {
 }
 
 // use calls fn with c. It then keeps c, unless fn has failed or another connection is idle.
-func (s *sharedConn) use(c *timedConn, fn func(*sql.DB) error) error {
-	err := fn(c.DB)
+func (s *sharedConn) use(c *timedConn, fn func(*timedConn) error) error {
+	err := fn(c)
 	s.mu.Lock()
 	keep := err == nil && s.idle == nil && time.Now().Before(c.expires)
 	if keep {
-		c.closer = time.AfterFunc(time.Until(c.expires), c.close)
+		idle := time.Until(c.expires)
+		if c.bytes == 0 {
+			idle = min(idle, listingIdleTime)
+		}
+		c.closer = time.AfterFunc(idle, c.close)
 		s.idle = c
 	}
 	s.mu.Unlock()
@@ -66,16 +74,16 @@ func (c *timedConn) close() {
 	}
 }
 
+// withReader repeats fn on a new connection if it fails on the idle one, which the database may have closed.
 func (h *History) withReader(fn func(*timedConn) error) error {
-	c := h.reader.take()
-	if c == nil {
-		db, err := h.Open(false)
-		if err != nil {
-			return err
-		}
-		c = &timedConn{DB: db, expires: time.Now().Add(sharedConnTime), fetched: make(map[pack.Extent][]byte)}
+	if c := h.reader.take(); c != nil && h.reader.use(c, fn) == nil {
+		return nil
 	}
-	return h.reader.use(c, func(*sql.DB) error { return fn(c) })
+	db, err := h.Open(false)
+	if err != nil {
+		return err
+	}
+	return h.reader.use(&timedConn{DB: db, expires: time.Now().Add(sharedConnTime), fetched: make(map[pack.Extent][]byte)}, fn)
 }
 
 // OpenSlices returns a function that reads parts of blobs. After an error, the caller tries Get. It calls done at the end.
