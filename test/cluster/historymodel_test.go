@@ -342,6 +342,42 @@ func (m *historyModel) checkAsUser(x *siteServer) {
 	etcdctl("auth disable --user=root:pw")
 }
 
+// TestHistoryWithLeadersDatabase: a node that was down for too long gets the versions that were compacted meanwhile.
+func TestHistoryWithLeadersDatabase(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	m := newHistoryModel(t, threeNodes)
+	all, late := m.servers, m.servers[2]
+	for _, x := range all {
+		x.flags = append(x.flags, "--snapshot-count=20")
+	}
+	m.start(all...)
+	m.work()
+	m.compact(m.revision(late))
+	m.check(late)
+	m.stop(late)
+	m.servers = all[:2]
+	m.work()
+	for range 100 { // enough for checkpoints, which shorten the Raft log
+		faults.Retry(t, "a write", func(ctx context.Context) error {
+			_, err := all[0].client.Put(ctx, "filler", strings.Repeat("x", 512<<10))
+			return err
+		})
+	}
+	m.compact(m.write("last", "1"))
+	m.check(m.servers...)
+	m.stop(m.servers...) // a restart drops the entries before the last mark
+	m.start(m.servers...)
+	m.start(late)
+	m.check(late)
+	if !strings.Contains(string(late.Log()), "the history restarts") {
+		t.Fatal("the node did not need the leader's database")
+	}
+	m.awaitStatus(late, "part of the history", false)
+	m.stop(all...)
+	m.keelson("get", "--raw", modelPrefix+"constant", "--revision=2", "--from", late.data)
+}
+
 // TestHistoryOnNoNode: status names the node that has the history, and warns once that node is lost.
 func TestHistoryOnNoNode(t *testing.T) {
 	tier.Full(t)
