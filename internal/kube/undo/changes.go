@@ -146,7 +146,7 @@ func (o *observer) compare(ctx context.Context, s past.Selection) (differences, 
 	if err != nil {
 		return nil, err
 	}
-	s.Thinned = true
+	s.Thinned, s.IgnoreStatus = true, true
 	return all, o.Live(ctx, s, o.Revision, func(v *past.Version) error {
 		if !unchanged[string(v.Key)] {
 			of(v).earlier = retain(v)

@@ -20,7 +20,7 @@ const maxRanges = 500
 
 // readEdits reads who has changed each object, and when.
 func (o *observer) readEdits(ctx context.Context) error {
-	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision}, make(map[string]*decide.Change)
+	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision, IgnoreStatus: true}, make(map[string]*decide.Change)
 	if len(o.By) > 0 { // any edit may be the one to go back to
 		s.Pick = past.PickEdits
 	}
