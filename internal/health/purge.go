@@ -116,7 +116,7 @@ func (r *Report) BeyondPurge() (places []string) {
 	for _, place := range slices.Sorted(maps.Keys(retentions)) {
 		when := "at an unknown time"
 		if kept := retentions[place]; kept > 0 {
-			when = fmt.Sprintf("in about %s (%s), if backups continue there", units.Span(kept), r.Time.Add(kept).UTC().Format(time.RFC3339))
+			when = fmt.Sprintf("in about %s (%s), if backups continue there", units.Span(kept), r.Time.Add(kept).Local().Format(time.RFC3339))
 		}
 		places = append(places, place+", where they expire "+when)
 	}

@@ -195,11 +195,13 @@ func (c Catalog) Snapshot(r Record, at time.Time) (newest, rival inventory.Snaps
 	return newest, rival
 }
 
+// LeastKept snapshots outlast a retention by age. If the clock runs ahead, all of them look old.
+const LeastKept = 3
+
 // Expired returns the snapshots from before a restore or a move that a retention by count or age does not keep.
 // The last one of each series stays for a whole period. Another writer may only be offline, so its
 // snapshots all stay that long, and its last one for good.
 func (c Catalog) Expired(r Record, count int, age time.Duration, now time.Time) (expired []inventory.Snapshot) {
-	const leastKept = 3 // if the clock runs ahead, all of them look old
 	var old []inventory.Snapshot
 	for _, series := range c.earlier(r) {
 		if c.successor(series).Exists() {
@@ -209,7 +211,7 @@ func (c Catalog) Expired(r Record, count int, age time.Duration, now time.Time) 
 	slices.SortStableFunc(old, func(a, b inventory.Snapshot) int { return b.Time.Compare(a.Time) })
 	for i, s := range old {
 		newer := len(c.snapshots[r.Series]) + i
-		due := count > 0 && newer >= count || age > 0 && newer >= leastKept && now.Sub(s.Time) > age
+		due := count > 0 && newer >= count || age > 0 && newer >= LeastKept && now.Sub(s.Time) > age
 		last := !slices.ContainsFunc(old, func(o inventory.Snapshot) bool { return o.ID == s.ID && inventory.ByRevision(o, s) > 0 })
 		over := now.Sub(c.successor(s.ID).Since) > cmp.Or(age, time.Duration(count)*r.Every)
 		own := c.wroteAny(s.ID, r.Writer.Is)

@@ -197,6 +197,5 @@ func (s *Service) Acknowledge(ctx context.Context) {
 
 // SnapshotLifetime returns about how long a scheduled snapshot stays.
 func (s *Service) SnapshotLifetime() time.Duration {
-	const leastKept = 3 // with a retention by age
-	return max(s.retention.Age, time.Duration(cmp.Or(s.retention.Count, leastKept))*s.longestGap())
+	return max(s.retention.Age, time.Duration(cmp.Or(s.retention.Count, lineage.LeastKept))*s.longestGap())
 }

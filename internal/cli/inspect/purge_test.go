@@ -68,7 +68,9 @@ func TestPurge(t *testing.T) {
 	prints(t, clitest.ExitFailed, "undelete secret/gone"+from, "were purged", "~"+leaked)
 	prints(t, clitest.ExitUsage, "undo secret/db --revision=5"+from, "were purged", "~delete ")
 	prints(t, clitest.ExitOK, "get secret/db -A -o yaml --show-secrets --revision=7"+from, leaked)
-	prints(t, clitest.ExitOK, "purge secret/db -A --yes"+from, "secret/db -n other: 1 past version")
+	prints(t, clitest.ExitUsage, "purge secret/db -A --yes"+from, "either -n or -A")
+	prints(t, clitest.ExitUsage, "purge secret/db --namespace= --yes --from="+w.Endpoint, "--namespace is empty")
+	prints(t, clitest.ExitOK, "purge secret/db -A --yes --from="+w.Endpoint, "secret/db -n other: 1 past version")
 	prints(t, clitest.ExitFailed, "get secret/db -A -o yaml --show-secrets --revision=7"+from, "~"+leaked)
 
 	// The version that was current stays once it is past.

@@ -112,7 +112,7 @@ const undoReasons = "data, finalizers, jobs, controlled, doubtful or suspended"
 // parse refuses what other commands only warn of: an unset shell variable must not widen an undo.
 func (u *undoer) parse(include []string) error {
 	f := u.cmd.Flags()
-	for _, name := range []string{"at", "namespace", "selector", "by", "exclude", "kubeconfig", "context"} {
+	for _, name := range []string{"at", "selector", "by", "exclude", "kubeconfig", "context"} {
 		if f.Changed(name) && strings.Trim(cli.FlagText(f.Lookup(name)), ", ") == "" {
 			return config.Usagef("--%s is empty", name)
 		}
@@ -132,12 +132,10 @@ func (u *undoer) parse(include []string) error {
 	switch {
 	case f.Changed("at") == (f.Lookup("revision").Value.String() != "0"):
 		return config.Usagef("say how far to go back with either --at or --revision; keelson log --summary lists the changes")
-	case u.flags.AllNamespaces && f.Changed("namespace"):
-		return config.Usagef("use either -n or -A")
 	case u.flags.Raw || slices.ContainsFunc(f.Args(), u.flags.IsKey):
 		return config.Usagef("undo takes Kubernetes objects, not keys")
 	}
-	return nil
+	return u.flags.CheckNamespace()
 }
 
 func (u *undoer) plan() (plan *undo.Plan, err error) {

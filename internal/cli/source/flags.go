@@ -100,10 +100,24 @@ func AddServerFlags(cmd *cobra.Command, environ []string) *Flags {
 	return o
 }
 
+// CheckNamespace refuses what a command that only reads would tolerate. An unset shell variable must not redirect a change.
+func (o *Flags) CheckNamespace() error {
+	switch {
+	case strings.TrimSpace(o.Namespace) == "":
+		return config.Usagef("--namespace is empty")
+	case o.AllNamespaces && o.cmd.Flags().Changed("namespace"):
+		return config.Usagef("use either -n or -A")
+	}
+	return nil
+}
+
 // OpenServer is Open for AddServerFlags. Closing the Reader closes the Session.
 func (o *Flags) OpenServer(ctx context.Context) (*Reader, *Session, error) {
 	if o.cmd.Flags().Changed("selector") {
 		return nil, nil, config.Usagef("%s does not select by labels: name the objects", o.cmd.Name())
+	}
+	if err := o.CheckNamespace(); err != nil {
+		return nil, nil, err
 	}
 	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
 		return nil, nil, err
