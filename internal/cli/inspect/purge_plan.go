@@ -22,7 +22,8 @@ func printPurgePlan(cmd *cobra.Command, plan *objects.PurgePlan, report *health.
 		}
 		cli.Printf(cmd, "purge  %s: %s; %s", title, objects.Count(o.Past, "past version", "past versions"), rest)
 	}
-	cli.Printf(cmd, "\nA purge compacts the store. Copies that restores have set aside lose these objects, unless they have the current version.")
+	cli.Printf(cmd, "\nA purge compacts the store. Copies that restores have set aside lose the selected objects, unless they have the current version.")
+	cli.Printf(cmd, "That includes objects that exist ONLY in such a copy, which are not listed here.")
 	if via := report.Node(report.Via); via != nil && via.Archive == nil {
 		cli.Printf(cmd, "The history is off, so the compaction also removes the past versions of all other objects.")
 	}
