@@ -110,7 +110,7 @@ type progress struct {
 	active    bool          // a history is being kept
 	retention time.Duration // in force
 	opened    *Opened       // data that has not been compared with the segments yet
-	jumps     []pack.Gap    // that the log had when it was loaded
+	jumps     []pack.Gap    // that the log has shown since it was opened
 	broken    bool          // the next segment does not follow the last one
 	restarts  int64         // counts loads and breaks
 	last      segment       // the newest one, even if it has disappeared

@@ -47,6 +47,16 @@ func (c contents) gapNames(through int64) (names []string) {
 	return names
 }
 
+func (a *Archive) addJumps(gaps []pack.Gap) {
+	a.mu.Lock()
+	defer a.unlock()
+	for _, g := range gaps {
+		if !slices.Contains(a.jumps, g) {
+			a.jumps = append(a.jumps, g)
+		}
+	}
+}
+
 // crosses returns the notes for the gaps that end within s.
 func (s segment) crosses(gaps []pack.Gap) (notes []gapNote) {
 	for _, g := range gaps {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	codec "github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
@@ -29,6 +30,8 @@ type Freed struct {
 	Seqs      []int64 // if the log has lost one of these and no segment has it, that is a break
 	Noise     []int64 // records that may be missing: see IsNoise
 	Complete  bool    // the compaction frees no further versions
+
+	Gaps []pack.Gap // where the revision was raised since the data was opened
 }
 
 const (
@@ -69,6 +72,7 @@ func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) 
 		a.skip(freed.Compacted)
 		return func() {}
 	}
+	a.addJumps(freed.Gaps)
 	done = a.blobs.Lock(ctx)
 	for start := time.Now(); a.try(ctx, log, freed, time.Since(start)) != nil; done = a.blobs.Lock(ctx) {
 		// A lock takes a connection, so the locks of several servers can leave a pooler none

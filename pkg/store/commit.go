@@ -395,6 +395,9 @@ func (s *Store) publish(ev *evaluation) {
 	for _, seq := range ev.superseded {
 		s.values.cache.drop(seq)
 	}
+	if before := s.current(); ev.state.compacted > before.revision {
+		s.deleter.addGaps(gapsIn(ev.records, before))
+	}
 	was, is := s.Auth(), &ev.state.auth
 	applied.AuthChanged = was.Revision() != is.Revision() || was.Enabled() != is.Enabled()
 	told := s.swapState(ev.state)

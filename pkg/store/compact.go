@@ -10,6 +10,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -113,6 +114,13 @@ func (d *deleter) addVersions(corpses []deadVersion, compacted int64) {
 			d.unsaved.Seqs = append(d.unsaved.Seqs, c.seq)
 		}
 	}
+}
+
+// addGaps queues gaps for the archive, before the compaction that crosses them.
+func (d *deleter) addGaps(gaps []pack.Gap) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unsaved.Gaps = append(d.unsaved.Gaps, gaps...)
 }
 
 // save passes the versions of all stages to the archive at once. So after a crash the log has

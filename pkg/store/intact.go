@@ -24,7 +24,7 @@ func (l *loader) load(r *eventlog.Record) error {
 	reached, next := max(l.revision, l.compacted), r.Revision.Main
 	// A repair deletes damaged keys at the new revision, before its mark.
 	raises := r.Kind == eventlog.KindCompact && next > reached || r.Kind == eventlog.KindDelete && next-reached >= bump.Restore
-	if raises && !l.deleted && reached > 1 {
+	if (raises || endsGap(r, reached)) && !l.deleted && reached > 1 {
 		if l.jumps == nil {
 			l.previous = max(l.compacted, 0)
 		}

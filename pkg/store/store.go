@@ -137,6 +137,7 @@ type Applied struct {
 type Store struct {
 	log           eventlog.Log
 	opt           Options
+	written       int64 // see Written
 	values        *values
 	published     atomic.Pointer[published]
 	queue         *queue
@@ -207,6 +208,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s := &Store{
 		log:           log,
 		opt:           opt,
+		written:       loading.written(),
 		values:        &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
 		queue:         newQueue(opt.QueueBytes),
 		timeout:       sharedTimeout{limit: opt.RequestTimeout},

@@ -238,12 +238,11 @@ func (h *Hub) Publish(revision int64, events []*mvccpb.Event, partial bool) {
 	for len(events) > 0 && events[0].Kv.ModRevision <= h.published {
 		events = events[1:]
 	}
-	n := len(events)
-	if n == 0 || events[0].Kv.ModRevision != h.published+1 || events[n-1].Kv.ModRevision != revision {
+	if !isDense(events, h.published, revision) {
 		h.skipTo(revision)
 		return
 	}
-	changes := make([]*change, n)
+	changes := make([]*change, len(events))
 	for i, ev := range events {
 		if ev.Type == mvccpb.Event_DELETE {
 			h.deletes++
@@ -279,6 +278,17 @@ func (h *Hub) Publish(revision int64, events []*mvccpb.Event, partial bool) {
 	clear(h.touched)
 	h.touched = h.touched[:0]
 	clear(h.matched[:cap(h.matched)])
+}
+
+// isDense reports whether events have every revision after one, up to another.
+func isDense(events []*mvccpb.Event, after, through int64) bool {
+	for _, ev := range events {
+		if ev.Kv.ModRevision > after+1 {
+			return false
+		}
+		after = ev.Kv.ModRevision
+	}
+	return after == through
 }
 
 // WantsPrev says whether any watcher wants to know what a key was before.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 	logtest "github.com/sirupsen/logrus/hooks/test"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/share"
@@ -693,6 +694,21 @@ func TestHoleInRevisions(t *testing.T) {
 	if !got["#0 @0 canceled compacted 1000"] || !got["#1 @0 canceled compacted 1000"] {
 		t.Fatalf("got %v", got)
 	}
+}
+
+func TestHoleWithinBatch(t *testing.T) {
+	h := newHarness(t, Options{}, true)
+	s := h.stream()
+	s.Create(prefix("a"))
+	h.expect(s, "#0 @1 created")
+	h.source.mu.Lock()
+	h.source.current, h.source.compacted = 1000, 1000
+	h.source.mu.Unlock()
+	event := func(revision int64) *mvccpb.Event {
+		return &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("a"), ModRevision: revision}}
+	}
+	h.hub.Publish(1000, []*mvccpb.Event{event(2), event(1000)}, false)
+	h.expect(s, "#0 @0 canceled compacted 1000")
 }
 
 func TestResponseSize(t *testing.T) {

@@ -6,6 +6,7 @@
 //	a shared database has lost acknowledged writes   Failover
 //	a power cut has lost lazy writes                 Lazy
 //	a repair                                         Restore
+//	a backup is ahead of its data                    ForAge
 //	a restore of the continuous backup               ForAge, rounded up by ForCluster on several nodes
 //	a restore of a tenant                            Restore, and at least up to ByClock
 //	a restore of a snapshot                          the operator's choice; most advice names ByClock

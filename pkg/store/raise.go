@@ -1,0 +1,67 @@
+package store
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// gapKey is put and deleted by Raise. Running servers of every release follow a put to its revision,
+// whereas a compaction mark raises the revision only when the log is loaded.
+const gapKey = rolemark.Reserved + "gap"
+
+// Raise adds jump to the higher of the current revision and lost, a revision that clients have seen on other
+// data. It also compacts, so that they list again. It does nothing if the data was already raised above lost.
+func (s *Store) Raise(ctx context.Context, lost, jump int64) error {
+	return s.submit(ctx, 0, func(ev *evaluation) (err error) {
+		if bump.IsRestore(lost, ev.state.revision) {
+			return nil
+		}
+		if err := ev.checkNotCorrupt(); err != nil {
+			return err
+		}
+		if ev.main, err = bump.Add(max(lost, ev.state.revision), jump); err != nil {
+			return err
+		}
+		ev.applyPut(&pb.PutRequest{Key: []byte(gapKey)})
+		ev.begin()
+		ev.applyDelete(&pb.DeleteRangeRequest{Key: []byte(gapKey)})
+		return ev.compact(ev.state.revision)
+	})
+}
+
+// endsGap reports whether r is the first record of a Raise from the revision reached.
+func endsGap(r *eventlog.Record, reached int64) bool {
+	return r.Revision.Main > reached+1 && string(r.Key) == gapKey
+}
+
+// gapsIn returns the gaps that Raise has left among the records that follow a state.
+func gapsIn(records []eventlog.Record, before *state) (gaps []pack.Gap) {
+	reached, at := before.revision, before.time
+	for i := range records {
+		r := &records[i]
+		if endsGap(r, reached) {
+			gaps = append(gaps, pack.Gap{After: reached, Until: r.Revision.Main, Began: at, Ended: max(at, r.Time)})
+		}
+		reached, at = max(reached, r.Revision.Main), max(at, r.Time)
+	}
+	return gaps
+}
+
+// Written returns the revision that the data had reached by writes when it was opened. It is below the opened
+// revision if that had just been raised after a power cut or a failover.
+func (s *Store) Written() int64 { return s.written }
+
+func (l *loader) written() int64 {
+	if len(l.jumps) > 0 {
+		if g := l.jumps[len(l.jumps)-1]; g.Until == l.revision && !bump.IsRestore(g.After, g.Until) {
+			return g.After
+		}
+	}
+	return l.revision
+}
