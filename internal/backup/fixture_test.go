@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -34,6 +35,8 @@ type site struct {
 	env      []string
 	identity *age.X25519Identity
 	withSSE  atomic.Int64 // requests
+
+	unreachable sync.Map // the prefixes in the bucket for which requests fail
 }
 
 func newSite(t *testing.T) *site {
@@ -55,6 +58,12 @@ func newSiteWithS3(t *testing.T) *site {
 	s3 := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("X-Amz-Server-Side-Encryption") == "AES256" {
 			p.withSSE.Add(1)
+		}
+		for prefix := range p.unreachable.Range {
+			if strings.Contains(r.URL.Path+r.URL.Query().Get("prefix"), prefix.(string)) {
+				http.Error(w, "no route", http.StatusTeapot) // the client does not retry this
+				return
+			}
 		}
 		handler.ServeHTTP(w, r)
 	}))

@@ -1,108 +1,37 @@
 package backup_test
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"hash/crc32"
-	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestLineageModel plays random mishaps on three sites with one bucket. No server may serve older or
-// foreign data without saying so, and a site that loses only its disk must get its own data back.
+// foreign data without saying so, and a site that loses only its disk must get its own data back. A healthy site
+// must raise no alarm, and keep no more than its retention and the last snapshot of each earlier machine.
 func TestLineageModel(t *testing.T) {
 	tier.Gate(t)
 	newSiteWithS3(t)
-	steps := tier.Cases(12, 4)
-	var playing sync.WaitGroup // tests that set variables cannot be parallel
-	for _, datastore := range []string{"sqlite", "cluster", "postgres"} {
-		for _, backups := range []string{"snapshots", "continuous"} {
-			playing.Go(func() {
-				t.Run(datastore+"-"+backups, func(t *testing.T) { newWorld(t, datastore, backups == "continuous").play(steps) })
-			})
-		}
-	}
-	playing.Wait()
-}
-
-type world struct {
-	*testing.T
-	random     *rand.Rand
-	dir        string
-	nodes      int
-	pg         *pgtest.Server // nil for SQLite
-	continuous bool
-	names      int
-	served     map[string]bool // the writes that some server has found at its start
-
-	// A cloned cluster keeps its series, so the manual requires another location for it.
-	clonedCluster bool
-}
-
-// modelSite is a site, and what its operator believes.
-type modelSite struct {
-	machine, place, prefix, origin string
-
-	want  string   // the last write
-	saved string   // the last write that is certainly backed up
-	had   []string // all that it has served
-
-	refusal advice.Code // why its last start needed the operator
-}
-
-func newWorld(t *testing.T, datastore string, continuous bool) *world {
-	w := &world{T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, continuous: continuous, served: map[string]bool{}}
-	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
-		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
-	}
-	switch datastore {
-	case "cluster":
-		w.nodes = 3
-	case "postgres":
-		w.pg = pgtest.ForTest(t)
-	}
-	return w
-}
-
-func (w *world) name(kind string) string {
-	w.names++
-	return fmt.Sprint(kind, w.names)
+	inEachWorld(t, []string{"sqlite", "cluster", "postgres"}, func(w *world) { w.play(tier.Cases(16, 5)) })
 }
 
 func (w *world) play(steps int) {
-	sites := make([]*modelSite, 3)
-	for i := range sites {
-		sites[i] = &modelSite{machine: w.name("m"), place: w.newPlace(""), prefix: w.name("site"), origin: []string{"own", "any"}[i%2]}
-		w.boot(sites[i], nil)
+	sites := []*modelSite{w.newSite("own"), w.newSite("any"), w.newSite("own")}
+	for _, s := range sites {
+		w.boot(s, nil)
 	}
-	mishaps := []string{"dead disk", "new machine", "changed path", "copied config", "copied image", "clone", "drill", "missing mount", "reset", "restore"}
+	harmless := []string{"reboot", "renamed host", "reinstalled system", "moved disk", "clone", "drill", "reset", "restore"}
+	mishaps := append(harmless, "dead disk", "new machine", "changed path", "copied config", "copied image", "missing mount", "rollback", "rollback")
 	for range steps {
 		order, mishap := w.random.Perm(len(sites)), mishaps[w.random.IntN(len(mishaps))]
-		w.Logf("%s on %+v", mishap, *sites[order[0]])
-		w.suffer(mishap, sites[order[0]], sites[order[1]])
+		s := sites[order[0]]
+		w.Logf("%s on %+v", mishap, *s)
+		s.harmless = slices.Contains(harmless, mishap)
+		w.suffer(mishap, s, sites[order[1]])
 	}
 }
 
@@ -120,8 +49,24 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		}
 		return
 	case "new machine":
-		s.machine, s.place = w.name("m"), w.newPlace("")
+		w.newMachine(s)
+		s.place = w.newPlace("")
+		w.crowded[s.prefix] = true // a reset leaves the old machine as a site
+	case "renamed host":
+		s.machine = w.name("m")
+		s.kept++
+	case "reinstalled system":
+		s.id = w.name("id")
+		s.kept++
+	case "moved disk":
+		w.newMachine(s)
+		s.kept++
+	case "rollback":
+		old := w.newPlace(s.place)
+		w.boot(s, nil)
+		w.replace(s.place, old)
 	case "changed path":
+		w.crowded[s.prefix] = true
 		s.place = w.newPlace("")
 		w.boot(s, nil)
 		if s.refusal != service.ErrElsewhere && (w.pg == nil || s.origin == "own") {
@@ -130,20 +75,24 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		return
 	case "copied config":
 		if !w.clonedCluster {
-			s.prefix = other.prefix
+			s.prefix, w.crowded[other.prefix] = other.prefix, true
 		}
 	case "copied image":
-		*s = modelSite{machine: w.name("m"), place: w.newPlace(""), prefix: other.prefix, origin: s.origin}
+		*s = *w.newSite(s.origin)
+		s.prefix, w.crowded[other.prefix] = other.prefix, true
 	case "clone":
-		*s = modelSite{machine: w.name("m"), place: w.newPlace(other.place), prefix: other.prefix, origin: s.origin, want: other.want}
+		*s = modelSite{place: w.newPlace(other.place), prefix: other.prefix, origin: s.origin, want: other.want, harmless: true}
+		w.newMachine(s)
+		w.crowded[s.prefix] = true
 		if w.nodes > 1 {
 			s.prefix, w.clonedCluster = w.name("site"), true
 		}
 	case "drill":
 		meanwhile = func() {
+			w.crowded[s.prefix] = true
 			alone := *w
 			alone.nodes, alone.continuous = 1, false
-			alone.boot(&modelSite{machine: alone.name("drill"), place: alone.newPlace(""), prefix: s.prefix, origin: "any"}, nil)
+			alone.boot(&modelSite{machine: alone.name("drill"), adapter: "drill", place: alone.newPlace(""), prefix: s.prefix, origin: "any"}, nil)
 			w.names = alone.names
 		}
 	case "missing mount":
@@ -157,176 +106,23 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 	w.boot(s, meanwhile)
 }
 
-// newPlace returns a data location with a copy of another one, or an empty one.
-func (w *world) newPlace(from string) string {
-	place := w.name("p")
-	w.replace(place, from)
-	return place
-}
-
-func (w *world) replace(place, from string) {
-	if w.pg == nil {
-		testaid.Must(w, os.RemoveAll(filepath.Join(w.dir, place)))
-		if from != "" {
-			testaid.Must(w, exec.Command("cp", "-a", filepath.Join(w.dir, from), filepath.Join(w.dir, place)).Run())
-		}
-		return
+// TestAnonymousContainer follows the advice for a container that nothing tells from another site's.
+func TestAnonymousContainer(t *testing.T) {
+	tier.Gate(t)
+	newSiteWithS3(t)
+	w := newWorld(t, "sqlite", false)
+	s := w.newSite("own")
+	s.id, s.adapter = "uninitialized", ""
+	w.boot(s, nil)
+	endpoint, _, stop := w.connect(s)
+	clitest.Settles(t, clitest.ExitOK, "status --endpoints="+endpoint, "Set --machine-name")
+	stop()
+	w.replace(s.place, "")
+	if _, _, err := w.start(s); advice.CodeOf(err) != service.ErrForeign {
+		t.Fatalf("the start ends with %v", err)
 	}
-	db, err := pgx.Connect(w.Context(), w.pg.URL("postgres"))
-	testaid.Must(w, err)
-	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "DROP DATABASE IF EXISTS "+place)))
-	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "CREATE DATABASE "+place+" TEMPLATE "+cmp.Or(from, "template0"))))
-	testaid.Must(w, db.Close(w.Context()))
-}
-
-func (w *world) flags(s *modelSite, node int) []string {
-	location := "s3://backups/" + w.Name() + "/" + s.prefix
-	flags := strings.Fields(fmt.Sprintf("--machine-name=%s-%d --data-dir=%s/%s/%[2]d --listen-client-urls=unix://%[3]s/%[1]s-%[2]d.sock", s.machine, node, w.dir, s.place))
-	flags = append(flags, "--snapshot-schedule=@every 1s", "--snapshot-retention=3", "--snapshot-dir="+location+"/daily", "--restore-if-empty", "--restore-origin="+s.origin)
-	if w.continuous {
-		flags = append(flags, "--continuous-backup="+location+"/log", "--continuous-backup-interval=20ms")
-	}
-	if w.pg != nil {
-		flags = append(flags, "--datastore="+w.pg.URL(s.place))
-	}
-	if w.nodes > 1 {
-		peer := "unix://" + w.dir + "/peer"
-		flags = append(flags, strings.Fields(fmt.Sprintf("--name=n%d --listen-peer-urls=%s%[1]d --join=%[2]s0,%[2]s1,%[2]s2 --cluster-size=3", node, peer))...)
-	}
-	return flags
-}
-
-// recover runs restore or reset, and the command that they print for the other nodes. If restore cannot
-// choose, the operator starts over.
-func (w *world) recover(s *modelSite, command string) {
-	out, errs, code := clitest.Run(w.T, nil, append([]string{command, "--yes"}, w.flags(s, 0)...)...)
-	w.Logf("%s\n%s%s", command, out, errs)
-	switch {
-	case code != 0 && command == "restore" && strings.Contains(errs, "keelson restore SOURCE"):
-		w.recover(s, "reset")
-		return
-	case code != 0:
-		w.FailNow()
-	}
-	for node := 1; node < w.nodes; node++ {
-		clitest.MustRun(w.T, append([]string{"restore", "--rejoin", "--yes"}, w.flags(s, node)...)...)
-	}
-	s.want = ""
-	if command == "restore" {
-		from := fmt.Sprintf("%s/%s/0", w.dir, s.place)
-		if w.pg != nil {
-			from = w.pg.URL(s.place)
-		}
-		value, _, _ := clitest.Run(w.T, nil, "get", "/k", "--from="+from)
-		s.want = strings.TrimSpace(value)
-		if !slices.Contains(s.had, s.want) && !strings.Contains(out, "belongs to another machine") {
-			w.Fatalf("restore has not said that %q is foreign", s.want)
-		}
-	}
-}
-
-// start returns the endpoint of the running site, or why a server has refused to start.
-func (w *world) start(s *modelSite) (endpoint string, stop func(), _ error) {
-	ctx, cancel := context.WithCancelCause(w.Context())
-	servers := make([]*embed.Server, w.nodes)
-	var starting sync.WaitGroup
-	for node := range servers {
-		settings := cli.AddDataFlags(new(cobra.Command))
-		testaid.Must(w, errors.Join(settings.Flags.Parse(w.flags(s, node)), settings.Config.Read(settings.Flags, nil)))
-		settings.Config.Server.Logger = testaid.NoLog()
-		starting.Go(func() {
-			server, err := embed.Start(ctx, settings.Config.Server)
-			if err != nil {
-				cancel(err)
-				return
-			}
-			servers[node] = server
-			select {
-			case <-server.Ready():
-			case <-server.Done():
-				cancel(server.Err())
-			}
-		})
-	}
-	starting.Wait()
-	stop = func() {
-		cancel(nil)
-		for _, server := range servers {
-			if server != nil {
-				_ = server.Close()
-			}
-		}
-	}
-	if err := context.Cause(ctx); err != nil {
-		stop()
-		return "", nil, err
-	}
-	return servers[0].Endpoint(), stop, nil
-}
-
-// boot runs a site for a while. It returns what the site has served first.
-func (w *world) boot(s *modelSite, meanwhile func()) (served string) {
-	endpoint, stop, err := w.start(s)
-	s.refusal = advice.CodeOf(err)
-	if err != nil {
-		w.Log(err)
-		if !slices.Contains([]advice.Code{service.ErrElsewhere, service.ErrSeveral, service.ErrForeign, service.ErrLogLacks}, s.refusal) {
-			w.FailNow()
-		}
-		w.recover(s, []string{"restore", "reset"}[w.random.IntN(2)])
-		endpoint, stop, err = w.start(s)
-		testaid.Must(w, err)
-	}
-	defer stop()
-	c := clitest.Connect(w.T, endpoint)
-	defer c.Close()
-	testaid.Eventually(w, "a read", func() bool {
-		got, err := c.Get(w.Context(), "/k")
-		if err == nil && got.Count > 0 {
-			served = string(got.Kvs[0].Value)
-		}
-		return err == nil
-	})
-	w.Logf("%s serves %q", s.machine, served)
-	if served != s.want {
-		clitest.Settles(w.T, clitest.ExitFailed, "status --endpoints="+endpoint, "To accept the current data")
-	}
-	if served != "" && served != s.want && s.origin == "own" && !slices.Contains(s.had, served) {
-		w.Fatal("that is another site's data")
-	}
-	s.had = append(s.had, served)
-	w.served[served] = true
-	w.awaitSnapshot(s, w.write(s, c))
-	s.saved = s.want
-	testaid.Eventually(w, "all nodes have recorded the data, and nothing is left to acknowledge", func() bool {
-		out, _, _ := clitest.Run(w.T, nil, "status", "--acknowledge", "-o=json", "--timeout=20s", "--endpoints="+endpoint)
-		return strings.Count(out, `"backup_id"`) >= w.nodes && !strings.Contains(out, `"notices"`) && !strings.Contains(out, `"learner"`)
-	})
-	if meanwhile != nil {
-		meanwhile()
-	}
-	w.write(s, c)
-	return served
-}
-
-func (w *world) write(s *modelSite, c *clientv3.Client) (revision int64) {
-	s.want = w.name(s.machine + "-write")
-	s.had = append(s.had, s.want)
-	testaid.Eventually(w, "a write", func() bool {
-		put, err := c.Put(w.Context(), "/k", s.want)
-		if err == nil {
-			revision = put.Header.Revision
-		}
-		return err == nil
-	})
-	return revision
-}
-
-func (w *world) awaitSnapshot(s *modelSite, revision int64) {
-	line := regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s-`, revision, s.machine))
-	testaid.Eventually(w, "a snapshot", func() bool {
-		time.Sleep(200 * time.Millisecond) // a listing is expensive
-		out, _, _ := clitest.Run(w.T, nil, "snapshot", "list", "s3://backups/"+w.Name()+"/"+s.prefix+"/daily")
-		return line.MatchString(out)
-	})
+	w.newMachine(s)
+	w.recover(s, "restore")
+	w.boot(s, nil)
+	w.suffer("dead disk", s, nil)
 }

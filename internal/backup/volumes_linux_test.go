@@ -100,6 +100,7 @@ func TestDataTakesBackupBackFromUnusedCopy(t *testing.T) {
 	kill(server)
 	mount()
 	server, c = p.serve(flags...)
+	server.AwaitLog("the revision was raised")
 	p.put(c, location, "b")
 	kill(server)
 	p.expectBackup(location, "ab")

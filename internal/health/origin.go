@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
@@ -22,6 +24,8 @@ type Origin struct {
 	Mixed        bool            `json:"mixed,omitempty"`             // other stores have snapshots in the same location
 	Inherited    time.Time       `json:"inherited_snapshot,omitzero"` // the newest from before a restore or move, until the data has its own
 	Unread       bool            `json:"unread,omitempty"`            // no backup location has answered yet
+	Anonymous    bool            `json:"anonymous,omitempty"`         // it may restore only its own backups, and cannot recognize them
+	Leftovers    []string        `json:"leftovers,omitempty"`         // earlier IDs whose snapshots never expire, the oldest first
 }
 
 const acknowledgeKey = "keelson-acknowledge"
@@ -63,12 +67,17 @@ func (r *Report) judgeOrigin() {
 			r.add("origin-unknown", n, n.Label()+" has not been able to check yet whether its data comes from a restore.",
 				"Wait a moment. If this stays, check that the backup location answers.").Unknown = true
 		}
+		r.judgeIdentity(n)
 		for _, open := range n.Origin.Notices {
 			switch {
 			case slices.Contains(seen, open.Key()):
 			case open.Kind == notice.Shared:
 				sharing = n
 				neighbors = append(neighbors, open.Origin)
+			case open.Kind == notice.Behind:
+				r.warn(string(open.Kind), nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
+					"If this is a separate site, give it its own backup location, and run keelson status --acknowledge. "+
+						"If it replaces that one, stop keelson, and run: keelson restore "+open.Source())
 			default:
 				text, next := r.explain(open)
 				if n.Origin.Mixed && n.Backup != nil {
@@ -86,9 +95,30 @@ func (r *Report) judgeOrigin() {
 	}
 }
 
+// maxLeftovers is as many as the default retention keeps.
+const maxLeftovers = 7
+
+// judgeIdentity warns of a machine that cannot be recognized.
+func (r *Report) judgeIdentity(n *Node) {
+	if n.Origin.Anonymous {
+		r.warn("anonymous-machine", n, "It runs in a container that looks like any other, so it would not restore its backups at startup.",
+			"Set --machine-name to a name that only this server has.")
+	}
+	if old := n.Origin.Leftovers; len(old) > maxLeftovers && n.Backup != nil {
+		r.warn("leftover-snapshots", n, fmt.Sprintf("%s has snapshots of %d earlier machines or stores, which never expire.", n.Backup.Location, len(old)),
+			"If the host name or the machine ID changes often, set --machine-name. To delete those snapshots, run: keelson snapshot retire "+
+				shellquote.Word(n.Backup.Location)+" "+strings.Join(old, " "))
+	}
+}
+
+func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }
+
 func (r *Report) explain(n notice.Notice) (text, next string) {
-	ago, state := units.Span(r.Time.Sub(n.Time)), n.State.Local().Format(time.RFC3339)
+	ago, state := units.Span(r.Time.Sub(n.Time)), stateOf(n)
 	switch n.Kind {
+	case notice.Rollback:
+		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). Clients were made to list again.", state, n.Revision),
+			"To return to that state, without the writes since the rollback, stop keelson and run: keelson restore " + n.Source() + " (it shows a plan first)."
 	case notice.Interim:
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
 			"To return to the other data, correct --data-dir or --datastore, or restore its backup: the last timeline, or a snapshot with the ID " + n.Series +

@@ -157,8 +157,8 @@ groups:
         expr: keelson_restore_unacknowledged > 0
         labels: {severity: critical}
         annotations:
-          summary: "The data of keelson on {{ $labels.instance }} may lack writes because of an automatic restore"
-          runbook: "`keelson status` names the backup and its origin. If the original data still exists, stop keelson and put it back. To accept the current data, run `keelson status --acknowledge`. See docs/restore-at-startup.md."
+          summary: "The data of keelson on {{ $labels.instance }} may lack writes because of an automatic restore or a rollback"
+          runbook: "`keelson status` names the backup and its origin. If the original data still exists, stop keelson and put it back. After a rollback, `keelson status` also prints the command that restores the later state. To accept the current data, run `keelson status --acknowledge`. See docs/restore-at-startup.md."
 
       - alert: KeelsonContinuousBackupLags
         expr: keelson_continuous_backup_lag_seconds * ignoring (level, code) keelson_findings{code="continuous-backup"} > 300

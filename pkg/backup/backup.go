@@ -74,7 +74,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Standby, Origin, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but Standby, Origin, Held, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -110,6 +110,9 @@ type Options struct {
 
 	// Origin, if set, protects the backups of data that the server has lost.
 	Origin *Origin
+
+	// Held, if set, reports whether the backup with this name must stay whatever the retention and the disk say.
+	Held func(name string) bool
 
 	// ExpireEarlier, if set, applies the retention to the backups that the data had under earlier IDs.
 	// It returns how many it has removed.
@@ -418,6 +421,10 @@ func (b *Backups) list(ctx context.Context) ([]inventory.Snapshot, error) {
 	b.stamps = b.stamps.Update(found, dateOf, wallClock())
 	b.opt.Metrics.setOldest(found)
 	return found, nil
+}
+
+func (b *Backups) isHeld(s inventory.Snapshot) bool {
+	return b.opt.Held != nil && b.opt.Held(s.String())
 }
 
 // identify reads the present ID of the data.

@@ -129,7 +129,7 @@ func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (remove
 		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.Revision}).
 			Warn("some backups have later revisions than the data: the data was replaced by other or older data, or has lost writes. They may be the only copy of those writes, and are kept only until the data reaches their revisions: move them elsewhere")
 	}
-	for _, n := range old {
+	for _, n := range slices.DeleteFunc(old, b.isHeld) {
 		if err := b.opt.Place.Remove(ctx, b.stored(n)); err != nil {
 			b.opt.Metrics.undeletable.Store(true)
 			b.removalFailed(ctx, "an old backup could not be removed; trying again after the next backup: "+b.stored(n), err)

@@ -27,6 +27,7 @@ func (b *Backups) makeRoom(ctx context.Context, size int64) (early bool) {
 	if b.opt.Origin != nil { // those that are ahead may be the only copy of lost writes
 		found = slices.DeleteFunc(found, func(s inventory.Snapshot) bool { return s.Revision > b.opt.Origin.Revision() })
 	}
+	found = slices.DeleteFunc(found, b.isHeld)
 	dir, sizes, used := b.opt.Place.String(), make(map[inventory.Snapshot]int64), int64(0)
 	for _, s := range found {
 		if info, err := os.Stat(filepath.Join(dir, b.opt.FileName(b.stored(s)))); err == nil {

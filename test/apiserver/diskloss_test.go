@@ -2,9 +2,11 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -93,6 +95,34 @@ func TestRestoreIfEmpty(t *testing.T) {
 	testaid.Must(t, controllers.Stop())
 	testaid.Must(t, c.api.Stop())
 	testaid.Must(t, c.backend.Stop())
+}
+
+// TestRollback gives a running kube-apiserver an older copy of its data. Only a snapshot shows that.
+func TestRollback(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	snapshots := harness.TempDir(t)
+	c := startOn(t, harness.StartServer(t, harness.Keelson, "--snapshot-dir="+snapshots, "--snapshot-schedule=@every 1s"))
+	data := filepath.Join(c.backend.Dir, "data")
+	c.backend.Kill()
+	testaid.Must(t, exec.Command("cp", "-a", data, data+".old").Run())
+	c.backend.Restart()
+	c.kubectl(t, "", "create", "configmap", "lost")
+	harness.Eventually(t, "a snapshot has the ConfigMap", func() bool {
+		return exec.Command("grep", "-rq", "--include=keelson-*.db", "configmaps/default/lost", snapshots).Run() == nil
+	})
+	c.backend.Kill()
+	testaid.Must(t, errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)))
+	c.backend.Restart()
+	c.kubectl(t, "", "create", "configmap", "new")
+	harness.Eventually(t, "the watch cache has only the new ConfigMap", func() bool {
+		cached, err := c.client.CoreV1().ConfigMaps("default").List(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
+		return err == nil && len(cached.Items) == 1 && cached.Items[0].Name == "new"
+	})
+	_, metrics, err := c.backend.Get(t.Context(), "/metrics")
+	if !strings.Contains(metrics, "keelson_restore_unacknowledged 1") {
+		t.Errorf("no metric reports the rollback: %v", err)
+	}
 }
 
 // deploy creates or scales a Deployment, and waits for its pods. A controller that still caches a lost

@@ -17,7 +17,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "purge", "undo", "web",
+var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "snapshot retire", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "purge", "undo", "web",
 	"tenant", "tenant create", "tenant list", "tenant backup", "tenant restore", "tenant move", "tenant resume", "tenant delete", "kine", "token", "version",
 	"status", "member", "member list", "member remove", "member leave"}
 
@@ -31,6 +31,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/cluster.md":                     {"test/docs/cluster_test.go", "TestClusterPage"},
 	"docs/cluster-recovery.md":            {"test/docs/cluster_test.go", "TestClusterPage"},
 	"docs/damage.md":                      {"internal/backup/manual_test.go", "TestBackupPage"},
+	"docs/fleet.md":                       {"test/docs/fleet_test.go", "TestFleetPage"},
 	"docs/image.md":                       {"test/image/page_test.go", "TestImagePage"},
 	"docs/install.md":                     {"test/packages/packages_test.go", "TestPackages"},
 	"docs/migration.md":                   {"test/transfer/page_test.go", "TestMigrationPage"},

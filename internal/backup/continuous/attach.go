@@ -77,6 +77,9 @@ func (s *Shipper) attach(ctx context.Context) error {
 		}
 	}
 	s.fenced = b.writer > s.writer
+	if reason, err = s.compareNewest(ctx, newest, reason); err != nil {
+		return err
+	}
 	if previous := newest; reason != "" {
 		if newest, err = s.fork(ctx, b, newest.Number+1, reason); err != nil {
 			return err
@@ -92,6 +95,22 @@ func (s *Shipper) attach(ctx context.Context) error {
 	s.rememberLocation()
 	s.publish(&progress{timeline: newest.Number, id: s.tip.ID, writer: s.writer, claim: s.claim, shipped: s.tip.End.Position})
 	return nil
+}
+
+// compareNewest calls Options.Compare, and returns the reason for a new timeline that follows from it.
+func (s *Shipper) compareNewest(ctx context.Context, newest Timeline, reason string) (string, error) {
+	if s.Compare == nil {
+		return reason, nil
+	}
+	if reason == "" || reason == reasonImported || newest.tip.Data != s.name || !newest.Restorable() {
+		_, err := s.Compare(ctx, Timeline{}, false)
+		return reason, err
+	}
+	lacks, err := s.Compare(ctx, newest, reason == reasonDiverged)
+	if lacks && reason != reasonDamaged { // a compaction or a raise has hidden that from decide
+		reason = reasonDiverged
+	}
+	return reason, err
 }
 
 // verifyClaim drops a claim that the bucket does not show.
@@ -170,6 +189,7 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
 	if err == nil && o.restored && !o.sameData {
 		o.restored, err = s.related(ctx, b)
+		o.restored = o.restored && (s.WasAway == nil || !s.WasAway(newest.Series()))
 	}
 	return o, err
 }

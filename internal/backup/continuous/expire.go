@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
@@ -76,7 +77,11 @@ func (s *Shipper) expired(b *Backup) []string {
 	if s.KeepAll != nil && s.KeepAll() {
 		return b.expired(s.Now(), math.MaxInt64)
 	}
-	return b.expired(s.Now(), s.Retention)
+	return slices.DeleteFunc(b.expired(s.Now(), s.Retention), func(name string) bool {
+		var timeline int64
+		prefix, _, _ := strings.Cut(name, "-")
+		return s.Held != nil && scan(prefix, objectPrefix, &timeline) && s.Held(timeline)
+	})
 }
 
 // expired returns the objects that no state within the retention needs, in a safe order of deletion.

@@ -2,6 +2,7 @@ package continuous
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -16,5 +17,17 @@ func TestKeepAll(t *testing.T) {
 		if got := s.expired(&Backup{listing: parseListing(sizes)}); len(got) != want {
 			t.Errorf("KeepAll %v: %q expire, want %d", keep, got, want)
 		}
+	}
+}
+
+func TestHeldTimeline(t *testing.T) {
+	now, sizes := time.Now(), map[string]int64{}
+	for day := range 5 {
+		sizes[fullCopy{timeline: int64(day + 1), time: now.AddDate(0, 0, day-4).Unix()}.name()] = 1
+		sizes[fmt.Sprintf(logName, day+1, 1)] = 1
+	}
+	s := &Shipper{Options: Options{Retention: time.Hour, Now: time.Now, Held: func(timeline int64) bool { return timeline == 2 }}}
+	if got := s.expired(&Backup{listing: parseListing(sizes)}); len(got) != 4 || strings.Contains(fmt.Sprint(got), "t00000002") {
+		t.Errorf("%q expire, want the timelines 1 and 3", got)
 	}
 }

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -22,9 +24,10 @@ const (
 	restoreName  = "restore-r%d-%d-%d"
 	writerName   = "writer-%08d"
 	timelineName = TimelinePrefix + "%08d"
-	logName      = "t%08d-log-%016d"
-	mergedName   = "t%08d-merged-%016d-%016d"
-	fullName     = "t%08d-full-%016d-r%d-%d-w%d-p%d" // the manifest; the rest are suffixes of it
+	objectPrefix = "t%08d"
+	logName      = objectPrefix + "-log-%016d"
+	mergedName   = objectPrefix + "-merged-%016d-%016d"
+	fullName     = objectPrefix + "-full-%016d-r%d-%d-w%d-p%d" // the manifest; the rest are suffixes of it
 
 	drillPrefix   = "drill-"   // and the name of data that must not take over; the operator deletes it
 	stoppedSuffix = ".stopped" // of a claim
@@ -33,6 +36,16 @@ const (
 	provenSuffix  = ".proven"  // restoring gave the hash of the live data
 	checkedSuffix = ".checked" // checksums and chain were verified, without a private key
 )
+
+var objectName = regexp.MustCompile(`^((pending|writer|timeline)-\d{8}(\.stopped)?|t\d{8}-(log|merged|full)-\d{16}.*|restore-r[-\d]+|drill-[0-9a-f]{16})$`)
+
+// IsObject reports whether a name belongs to a continuous backup.
+func IsObject(name string) bool {
+	return objectName.MatchString(name) || slices.Contains([]string{usedName, vanishedName, objstore.ProbeName}, name)
+}
+
+// IsClaim reports whether an object says who has shipped to a continuous backup.
+func IsClaim(name string) bool { return scan(name, writerName, new(int64)) }
 
 // scan parses a name that format has produced from these numbers.
 func scan(name, format string, numbers ...*int64) bool {

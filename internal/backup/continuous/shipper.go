@@ -56,7 +56,16 @@ type Options struct {
 	// Discarded, if set, reports whether the operator has given up the series old for the data with this name.
 	Discarded func(ctx context.Context, old, data string) bool
 
-	KeepAll func() bool // if set and true, nothing expires
+	// WasAway, if set, reports whether a series was served in the place of this data. A raised revision then shows no restore.
+	WasAway func(series string) bool
+
+	// Compare, if set, is called at each attach, before anything is shipped. last is the newest timeline if it has
+	// the same data and cannot be continued, or else zero. diverged says that the data certainly lacks its last
+	// batch. Compare reports whether the data lacks writes of last, and may write to Store.
+	Compare func(ctx context.Context, last Timeline, diverged bool) (lacks bool, err error)
+
+	KeepAll func() bool               // if set and true, nothing expires
+	Held    func(timeline int64) bool // the same for one timeline
 
 	Seed Seed // set if this process has restored the data
 

@@ -1,5 +1,5 @@
-// Package fleet tells from a bucket alone whether the sites that use it are backed up. It lists the
-// bucket once, and fetches only the records of package lineage and the claim of each continuous backup.
+// Package fleet tells from a bucket alone whether the sites that use it are backed up, and retires them. It lists
+// the bucket once, and fetches only the records of package lineage and the claim of each continuous backup.
 package fleet
 
 import (
@@ -54,6 +54,33 @@ const patience = time.Hour
 // Survey returns the sites below root, sorted by location. A maxAge overrides their own schedules.
 // With an error, some sites may be missing.
 func Survey(ctx context.Context, root objstore.Store, maxAge time.Duration, now time.Time) ([]Site, error) {
+	locations, err := readLocations(ctx, root)
+	return sitesOf(locations, maxAge, now), err
+}
+
+func sitesOf(locations []location, maxAge time.Duration, now time.Time) (sites []Site) {
+	for _, l := range locations {
+		sites = append(sites, l.sites()...)
+	}
+	sites = join(sites)
+	for i := range sites {
+		sites[i].judge(maxAge, now)
+	}
+	return sites
+}
+
+// location is one directory or prefix.
+type location struct {
+	lineage.Catalog
+	dir      subdirectory
+	modified map[string]time.Time // by name
+	err      error                // if set, the rest is empty
+
+	claim          continuous.Claim
+	oldest, newest time.Time // of the continuous backup
+}
+
+func readLocations(ctx context.Context, root objstore.Store) ([]location, error) {
 	byDir := make(map[string]map[string]time.Time)
 	err := root.Walk(ctx, func(o objstore.Object) {
 		dir, name := path.Split(o.Name)
@@ -63,21 +90,16 @@ func Survey(ctx context.Context, root objstore.Store, maxAge time.Duration, now 
 		byDir[dir][name] = o.Modified
 	})
 	dirs := slices.Sorted(maps.Keys(byDir))
-	found := make([][]Site, len(dirs))
+	found := make([]location, len(dirs))
 	var reading errgroup.Group
 	reading.SetLimit(8)
 	for i, dir := range dirs {
 		reading.Go(func() error {
-			found[i] = sitesIn(ctx, subdirectory{root, dir}, byDir[dir])
+			found[i] = readLocation(ctx, subdirectory{root, dir}, byDir[dir])
 			return ctx.Err()
 		})
 	}
-	err = cmp.Or(reading.Wait(), err)
-	sites := join(slices.Concat(found...))
-	for i := range sites {
-		sites[i].judge(maxAge, now)
-	}
-	return sites, err
+	return found, cmp.Or(reading.Wait(), err)
 }
 
 // subdirectory reads through the client of the root, so that all sites share its credentials and connections.
@@ -94,36 +116,43 @@ func (d subdirectory) Get(ctx context.Context, name string) ([]byte, error) {
 	return d.Bucket.Get(ctx, d.prefix+name)
 }
 
-func sitesIn(ctx context.Context, dir subdirectory, modified map[string]time.Time) (sites []Site) {
+func readLocation(ctx context.Context, dir subdirectory, modified map[string]time.Time) location {
+	l := location{dir: dir, modified: modified}
 	records, readErr := lineage.Read(ctx, dir, slices.Collect(maps.Keys(modified)), nil)
-	claim, oldest, newest, err := continuous.Glance(ctx, dir, modified)
-	if err := cmp.Or(readErr, err); err != nil {
-		return []Site{{Locations: []string{dir.String()}, Error: err.Error()}}
+	l.claim, l.oldest, l.newest, l.err = continuous.Glance(ctx, dir, modified)
+	if l.err = cmp.Or(readErr, l.err); l.err != nil {
+		return l
 	}
 	var timelines []lineage.Timeline
-	if claim.Series != "" || !newest.IsZero() {
-		claim.Series = cmp.Or(claim.Series, dir.String()) // the first release did not name the data there
-		timelines = []lineage.Timeline{{Series: claim.Series, Newest: newest}}
+	if l.claim.Series != "" || !l.newest.IsZero() {
+		l.claim.Series = cmp.Or(l.claim.Series, dir.String()) // the first release did not name the data there
+		timelines = []lineage.Timeline{{Series: l.claim.Series, Newest: l.newest}}
 	}
-	c := lineage.NewCatalog(records, inventory.Parse(maps.Keys(modified)), timelines)
-	stores := c.Stores()
-	for _, r := range stores {
-		site := Site{Locations: []string{dir.String()}, Origin: r.Origin(), Host: r.Writer.Host, Lineage: r.Lineage, Series: r.Series, record: r}
-		site.copied = r.Began == lineage.Restored && slices.ContainsFunc(stores, func(o lineage.Record) bool { return o.Series == r.Parent })
-		for _, series := range c.Ancestry(r.Series) {
+	l.Catalog = lineage.NewCatalog(records, inventory.Parse(maps.Keys(modified)), timelines)
+	return l
+}
+
+func (l location) sites() (sites []Site) {
+	if l.err != nil {
+		return []Site{{Locations: []string{l.dir.String()}, Error: l.err.Error()}}
+	}
+	for _, r := range l.Stores() {
+		site := Site{Locations: []string{l.dir.String()}, Origin: r.Origin(), Host: r.Writer.Host, Lineage: r.Lineage, Series: r.Series, record: r}
+		site.copied = l.RanBesideOriginal(r)
+		for _, series := range l.Ancestry(r.Series) {
 			inherited := series != r.Series // only until the restore, since the original may still run
-			for _, s := range c.Snapshots(series) {
+			for _, s := range l.Snapshots(series) {
 				if !inherited || !s.Time.After(r.Since) {
 					site.cover(s.Time)
 				}
 			}
-			if series == claim.Series && (!inherited || !newest.After(r.Since)) {
+			if series == l.claim.Series && (!inherited || !l.newest.After(r.Since)) {
 				site.Continuous = true
-				site.cover(oldest, newest)
+				site.cover(l.oldest, l.newest)
 			}
 		}
 		if site.Continuous && site.Host == "" {
-			site.Origin = cmp.Or(claim.Server, site.Origin)
+			site.Origin = cmp.Or(l.claim.Server, site.Origin)
 		}
 		sites = append(sites, site)
 	}

@@ -58,8 +58,8 @@ func NewCatalog(records Records, inv inventory.Inventory, timelines []Timeline) 
 // Snapshots returns the snapshots of a series that have data, sorted by revision.
 func (c Catalog) Snapshots(series string) []inventory.Snapshot { return c.snapshots[series] }
 
-// newest returns the time of the newest backup of a series, or zero if it has none.
-func (c Catalog) newest(series string) (at time.Time) {
+// Newest returns the time of the newest backup of a series, or zero if it has none.
+func (c Catalog) Newest(series string) (at time.Time) {
 	for _, s := range c.snapshots[series] {
 		if s.Time.After(at) {
 			at = s.Time
@@ -90,37 +90,31 @@ func (c Catalog) isDrill(series string) bool {
 	return len(found) > 0 && c.Inventory.IsDrill(found[len(found)-1])
 }
 
-// outlasts reports whether a series was still in use after r began.
-func (c Catalog) outlasts(series string, r Record) bool {
-	later := func(o Record) bool { return o.Series == series && o.Served && o.Seq > r.Seq }
-	return c.newest(series).After(r.Since) || r.Seq > 0 && slices.ContainsFunc(c.Records, later)
+// usedAfter reports whether a series has got a backup or a record after r began.
+func (c Catalog) usedAfter(series string, r Record) bool {
+	if series == "" { // as has a damaged timeline
+		return false
+	}
+	latest := c.last(func(o Record) bool { return o.Series == series })
+	return c.Newest(series).After(r.Since) || r.Seq > 0 && latest.Seq > r.Seq
 }
 
-// holds reports whether the writer of r has had no other data since. A database's new URL is no new writer.
-func (c Catalog) holds(r Record) bool {
-	latest := c.last(func(o Record) bool {
-		return r.Writer.Is(o.Writer) || o.Data == r.Data && !r.Writer.IsDirectory() && r.Writer.SameMachine(o.Writer)
-	})
-	return r.Seq == 0 || latest.Series == r.Series
-}
-
-// successor returns the record of the data that has taken the place of a series, if any has.
+// successor returns the record of the data that has taken the place of a series, if any has. That data came from
+// the series or replaced it, and the series has not been used since. Whether the machine is the same does not matter.
 func (c Catalog) successor(series string) Record {
-	held := slices.ContainsFunc(c.Records, func(r Record) bool { return r.Series == series && c.holds(r) })
-	next := c.last(func(r Record) bool {
-		if r.Series == series || r.Parent != series && r.Replaces != series {
-			return false
+	writers := c.filter(func(r Record) bool { return r.Series == series })
+	for _, r := range c.Records {
+		follows := r.Parent == series || r.Replaces == series || writers.Own(r.Writer).Exists()
+		if follows && r.Series != series && !c.isDrill(r.Series) && !c.usedAfter(series, r) {
+			return r
 		}
-		clone := r.Began == Copied && !c.wroteAny(series, r.Writer.sameHardware) // its original may only be offline
-		return !held || !clone && !c.isDrill(r.Series) && !c.outlasts(series, r)
-	})
-	if !next.Exists() && !held { // the record in between has expired, or was stored elsewhere
-		next = c.Own(c.Of(series).Writer)
 	}
-	if next.Series == series || c.newest(series).After(next.Since) { // two writers look alike, as pods with one name do
-		return Record{}
-	}
-	return next
+	return Record{}
+}
+
+// RanBesideOriginal reports whether r is of a restored copy whose original has continued.
+func (c Catalog) RanBesideOriginal(r Record) bool {
+	return c.isDrill(r.Series) || r.Began == Restored && c.usedAfter(r.Parent, r)
 }
 
 // Stores returns one record for each series that nothing has succeeded.
@@ -140,11 +134,11 @@ func (c Catalog) Stores() (all Records) {
 func (c Catalog) Resolve(series string) (_ Record, reset bool) {
 	for range c.Records { // data that has come back makes a cycle
 		r := c.Of(series)
-		if !r.Exists() || !c.newest(series).IsZero() {
+		if !r.Exists() || !c.Newest(series).IsZero() {
 			return r, reset
 		}
 		reset = reset || r.Began == Reset
-		before := c.last(func(o Record) bool { return o.Seq < r.Seq && o.Series != series && o.Writer.Is(r.Writer) })
+		before := c.last(func(o Record) bool { return o.Series != series && o.Seq < r.Seq && o.Writer.Is(r.Writer) })
 		series = cmp.Or(r.Parent, r.Replaces, before.Series)
 	}
 	return Record{}, reset
@@ -162,31 +156,36 @@ func (c Catalog) Neighbors(series string) (all []notice.Notice) {
 	return all
 }
 
-// earlier returns the other series of r's lineage that its writer has had, and then its ancestors, the latest first.
-func (c Catalog) earlier(r Record) (all []string) {
+// earlier returns r's series, the others of its lineage that its writer has had, and those that their data has come from.
+// The latest is first.
+func (c Catalog) earlier(r Record) []string {
+	all := []string{r.Series}
 	add := func(series string) {
-		if series != r.Series && !slices.Contains(all, series) {
+		if !slices.Contains(all, series) {
 			all = append(all, series)
 		}
 	}
+	lineage := c.Of(r.Series).Lineage
 	for _, o := range slices.Backward(c.Records) {
-		if o.Writer.Is(r.Writer) && c.Of(o.Series).Lineage == c.Of(r.Series).Lineage {
+		if (o.Writer.Is(r.Writer) || o.Series == r.Replaces) && c.Of(o.Series).Lineage == lineage {
 			add(o.Series)
 		}
 	}
-	if before := c.Of(r.Replaces); before.Exists() && before.Data == r.Data { // it has moved back
-		add(before.Series)
-	}
-	for _, series := range c.Ancestry(r.Series) {
-		add(series)
+	for i := 0; i < len(all); i++ {
+		add(cmp.Or(c.Of(all[i]).Parent, r.Series))
 	}
 	return all
+}
+
+// past returns the earlier series that are no longer in use.
+func (c Catalog) past(r Record) []string {
+	return slices.DeleteFunc(c.earlier(r)[1:], func(series string) bool { return !c.successor(series).Exists() })
 }
 
 // Snapshot returns the newest snapshot of r that is not after at, which may be zero. A time may lie before
 // a restore. If there is a rival, the data has two histories, and only the operator can choose.
 func (c Catalog) Snapshot(r Record, at time.Time) (newest, rival inventory.Snapshot) {
-	for _, series := range append([]string{r.Series}, c.earlier(r)...) {
+	for _, series := range c.earlier(r) {
 		newest, rival = inventory.Inventory{Snapshots: c.snapshots[series]}.Until(at).Newest()
 		if newest.ID != "" || at.IsZero() {
 			break
@@ -195,38 +194,11 @@ func (c Catalog) Snapshot(r Record, at time.Time) (newest, rival inventory.Snaps
 	return newest, rival
 }
 
-// LeastKept snapshots outlast a retention by age. If the clock runs ahead, all of them look old.
-const LeastKept = 3
-
-// Expired returns the snapshots from before a restore or a move that a retention by count or age does not keep.
-// The last one of each series stays for a whole period. Another writer may only be offline, so its
-// snapshots all stay that long, and its last one for good.
-func (c Catalog) Expired(r Record, count int, age time.Duration, now time.Time) (expired []inventory.Snapshot) {
-	var old []inventory.Snapshot
-	for _, series := range c.earlier(r) {
-		if c.successor(series).Exists() {
-			old = append(old, slices.DeleteFunc(slices.Clone(c.Inventory.Snapshots), func(s inventory.Snapshot) bool { return s.ID != series })...)
-		}
-	}
-	slices.SortStableFunc(old, func(a, b inventory.Snapshot) int { return b.Time.Compare(a.Time) })
-	for i, s := range old {
-		newer := len(c.snapshots[r.Series]) + i
-		due := count > 0 && newer >= count || age > 0 && newer >= LeastKept && now.Sub(s.Time) > age
-		last := !slices.ContainsFunc(old, func(o inventory.Snapshot) bool { return o.ID == s.ID && inventory.ByRevision(o, s) > 0 })
-		over := now.Sub(c.successor(s.ID).Since) > cmp.Or(age, time.Duration(count)*r.Every)
-		own := c.wroteAny(s.ID, r.Writer.Is)
-		if due && (own && (over || !last) || over && !last) {
-			expired = append(expired, s)
-		}
-	}
-	return expired
-}
-
 // HasOthers reports whether some snapshots are known to be of another store than r and its past.
 func (c Catalog) HasOthers(r Record) bool {
-	past := c.earlier(r)
+	past := c.past(r)
 	for series := range c.snapshots {
-		if series != r.Series && c.Of(series).Seq > 0 && (!slices.Contains(past, series) || !c.successor(series).Exists()) {
+		if series != r.Series && c.Of(series).Seq > 0 && !slices.Contains(past, series) {
 			return true
 		}
 	}

@@ -1,6 +1,10 @@
 package lineage
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // Relation says whose a backup is, as a writer sees it.
 type Relation int
@@ -29,14 +33,12 @@ func (c Catalog) Relation(w Writer, series string) Relation {
 	return Unrecorded
 }
 
-// Elsewhere returns the records of the other locations on w's machine that may have w's current data.
+// Elsewhere returns the records of the other locations that w's machine has used in place of w's.
 func (c Catalog) Elsewhere(w Writer) Records {
 	own := c.Own(w)
 	return c.filter(func(r Record) bool {
-		if r.Writer.Place == w.Place || !w.SameMachine(r.Writer) || c.Own(r.Writer).Seq != r.Seq || c.isDrill(r.Series) {
-			return false
-		}
-		return !own.Exists() || r.Series != own.Series && r.Seq > own.Seq && !c.outlasts(own.Series, r)
+		other := w.SameMachine(r.Writer) && r.Series != own.Series
+		return other && c.Own(r.Writer).Seq == r.Seq && !c.isDrill(r.Series) && !c.usedAfter(own.Series, r)
 	})
 }
 
@@ -44,71 +46,87 @@ func (c Catalog) Elsewhere(w Writer) Records {
 type Choice struct {
 	Record   // zero if there is no backup
 	Relation Relation
-	Rival    Record // is as good, so only the operator can choose
-	Reset    bool   // a reset has discarded the data, and has no backup yet
-	Stranger bool   // the writer has had other data, which has no backup here
+	Rivals   Records // are as good, so only the operator can choose
+	Reset    bool    // a reset has discarded the data, and has no backup yet
+	Stranger bool    // the writer has had other data, which has no backup here
 }
 
-// Choose returns w's own series, or else the only one. It never compares revisions.
-func (c Catalog) Choose(w Writer) Choice {
-	own := c.Own(w)
-	next := c.successor(own.Series)
-	rolledBack := next.Exists() && next.Seq == 0 // an earlier release has restored the data since
-	moved := rolledBack || len(c.Elsewhere(w)) > 0
-	if choice := c.choice(w, own.Series); !moved && (choice.Exists() || choice.Reset) {
-		choice.Rival = c.last(func(r Record) bool {
-			twin := r.Series != own.Series && w.Is(r.Writer) && c.newest(r.Series).After(own.Since)
-			alias := !w.IsDirectory() && r.Data == choice.Data && c.newest(r.Series).After(c.newest(choice.Series)) // or a clone
-			standIn := r.Series == next.Series && r.Began == Restored && r.Served && !c.newest(r.Series).IsZero()
-			return twin || alias || standIn
-		})
-		return choice
+// Candidates describes the choice and its rivals to people.
+func (c Choice) Candidates() string {
+	const most = 10
+	all := []string{}
+	for _, r := range append(Records{c.Record}, c.Rivals[:min(len(c.Rivals), most-1)]...) {
+		all = append(all, fmt.Sprintf("%s (origin: %s)", r.Series, r.Origin()))
 	}
-	all := c.choices(w, c.candidates())
+	return strings.Join(all, " and ")
+}
+
+// Choose returns the store that w's machine has had, or else the only one. It never compares revisions.
+func (c Catalog) Choose(w Writer) Choice {
+	own := c.choices(w, c.storesOf(w))
+	if len(own) > 0 {
+		return among(own)
+	}
+	if _, reset := c.Resolve(c.Own(w).Series); reset {
+		return Choice{Reset: true}
+	}
+	all := c.choices(w, c.Stores())
 	if len(all) == 0 { // whatever the records say, a location with backups never passes for an empty one
 		all = c.choices(w, c.Records)
 	}
 	all = prefer(all, func(o Choice) bool { return !c.isDrill(o.Series) })
-	all = prefer(all, func(o Choice) bool { return o.Relation <= OtherPlace })
+	all = prefer(all, func(o Choice) bool { // a continuous backup takes only one store
+		_, last := c.TimelineOf(o.Record)
+		return last
+	})
 	if !slices.ContainsFunc(all, func(o Choice) bool { return o.Seq > 0 }) {
 		all = prefer(all, func(o Choice) bool { return o.Relation == Presumed })
 	}
 	if len(all) == 0 {
 		return Choice{}
 	}
-	if len(all) > 1 {
-		all[0].Rival = all[1].Record
-	}
-	all[0].Stranger = own.Exists() && !moved
-	return all[0]
+	all[0].Stranger = c.Own(w).Exists()
+	return among(all)
 }
 
-// candidates returns the stores to choose from. A continuous backup has only one writer at a time.
-func (c Catalog) candidates() Records {
-	if len(c.Timelines) == 0 {
-		return c.Stores()
+// storesOf returns the stores that may have the newest data of w.
+func (c Catalog) storesOf(w Writer) Records {
+	own, elsewhere := c.Own(w), c.Elsewhere(w)
+	stores := c.Stores()
+	found := stores.filter(func(r Record) bool { return c.wroteAny(r.Series, w.Is) || elsewhere.Of(r.Series).Exists() })
+	if !own.Exists() {
+		return found
 	}
-	shipper := c.Of(c.Timelines[len(c.Timelines)-1].Series)
-	if now := c.Own(shipper.Writer); now.Exists() {
-		return Records{now}
+	switch next := c.successor(own.Series); {
+	case len(found) > 0:
+	case next.Seq == 0: // an earlier release has restored the data
+		found = Records{next}
+	case next.Began == Restored: // another machine was a stand-in, or a drill
+		found = Records{own, next}
+	default: // it may be a clone
+		found = Records{own}
 	}
-	return Records{shipper}
+	return append(found, stores.filter(func(r Record) bool { // another URL may name the same database
+		return !w.IsDirectory() && r.Data == own.Data && c.Newest(r.Series).After(c.Newest(own.Series))
+	})...)
 }
 
 // choices returns the distinct backups of some stores.
 func (c Catalog) choices(w Writer, stores Records) (all []Choice) {
-	for _, r := range stores {
-		choice := c.choice(w, r.Series)
-		if choice.Exists() && !slices.ContainsFunc(all, func(o Choice) bool { return o.Series == choice.Series }) {
-			all = append(all, choice)
+	for _, store := range stores {
+		r, reset := c.Resolve(store.Series)
+		if r.Exists() && !slices.ContainsFunc(all, func(o Choice) bool { return o.Series == r.Series }) {
+			all = append(all, Choice{Record: r, Relation: c.Relation(w, r.Series), Reset: reset})
 		}
 	}
 	return all
 }
 
-func (c Catalog) choice(w Writer, series string) Choice {
-	r, reset := c.Resolve(series)
-	return Choice{Record: r, Relation: c.Relation(w, r.Series), Reset: reset}
+func among(all []Choice) Choice {
+	for _, rival := range all[1:] {
+		all[0].Rivals = append(all[0].Rivals, rival.Record)
+	}
+	return all[0]
 }
 
 // prefer keeps only the good choices, if there are any.

@@ -27,6 +27,7 @@ type Keeper struct {
 
 	mu        sync.Mutex          // is not held during a request to a location
 	current   Record              // mu
+	recorded  bool                // mu; current is of this process
 	saved     int64               // mu; the Seq in the data directory
 	inventory inventory.Inventory // mu
 	notices   []notice.Notice     // mu
@@ -35,6 +36,7 @@ type Keeper struct {
 type location struct {
 	syncing sync.Mutex
 	records Records // Keeper.mu
+	listed  bool    // Keeper.mu
 	synced  string  // Keeper.mu; the data for which a record was last offered
 }
 
@@ -65,6 +67,13 @@ func (k *Keeper) Series(ctx context.Context, in objstore.Store, data string) str
 	return data
 }
 
+// HasRead reports whether Catalog has a listing of a location, and a record of the data with this name.
+func (k *Keeper) HasRead(in objstore.Store, data string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.locations[in].listed && k.locations[in].synced == data
+}
+
 // Sync reads a location, and stores the record of the data with this name unless it is there.
 func (k *Keeper) Sync(ctx context.Context, in objstore.Store, data string) error {
 	store, written := k.describe(data)
@@ -82,11 +91,15 @@ func (k *Keeper) Sync(ctx context.Context, in objstore.Store, data string) error
 
 	k.mu.Lock()
 	store.Carried, store.Running = k.known, l.synced == data
+	if k.recorded {
+		store.Last = k.current
+	}
+	k.recorded = true
 	saveErr := k.adopt(ctx, k.catalog().Next(store, time.Now()))
 	r, stored := k.current, l.records
 	var obsolete Records
 	if k.snapshots == nil || k.locations[k.snapshots].synced == data { // the snapshots are known
-		obsolete = k.catalog().obsolete(store.Writer)
+		obsolete = k.catalog().obsolete(r)
 	}
 	k.mu.Unlock()
 
@@ -113,7 +126,7 @@ func (k *Keeper) Sync(ctx context.Context, in objstore.Store, data string) error
 }
 
 func (rs Records) has(r Record) bool {
-	return slices.ContainsFunc(rs, func(o Record) bool { return o.Seq == r.Seq && o.Name() == r.Name() })
+	return slices.ContainsFunc(rs, func(o Record) bool { return o.Name() == r.Name() })
 }
 
 // readOthers lets a new location learn the lineage from the other one.
@@ -136,7 +149,7 @@ func (k *Keeper) read(ctx context.Context, in objstore.Store) error {
 	records, err := Read(ctx, in, names, known.Records)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.locations[in].records = records
+	k.locations[in].records, k.locations[in].listed = records, true
 	if in == k.snapshots {
 		k.inventory = inventory.Parse(slices.Values(names))
 	}
@@ -191,22 +204,39 @@ func (k *Keeper) Notices() []notice.Notice {
 	return k.notices
 }
 
-// Acknowledge clears the notices, and stores that until ctx ends. The next Sync repeats a failed attempt.
+// Acknowledge clears the notices, and stores that until ctx ends.
 func (k *Keeper) Acknowledge(ctx context.Context) {
+	k.change(ctx, func(r Record) (Record, bool) {
+		for _, n := range k.notices {
+			r.Acknowledged = append(slices.Clip(r.Acknowledged), n.Key())
+		}
+		return r, len(k.notices) > 0
+	})
+}
+
+// Report adds the notice of a later state than the data had at revision base, unless it is known.
+// again says that an earlier acknowledgment does not count.
+func (k *Keeper) Report(ctx context.Context, n notice.Notice, base int64, again bool) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	k.change(ctx, func(r Record) (Record, bool) { return k.catalog().withNotice(r, n, base, again) })
+}
+
+// change calls edit under mu, and stores a changed record until ctx ends. The next Sync repeats a failed attempt.
+func (k *Keeper) change(ctx context.Context, edit func(Record) (_ Record, changed bool)) {
 	k.mu.Lock()
-	r := k.current
-	for _, n := range k.notices {
-		r.Acknowledged = append(slices.Clip(r.Acknowledged), n.Key())
-	}
-	changed := len(k.notices) > 0
+	r, changed := edit(k.current)
 	if changed {
 		r.Seq = k.catalog().NextSeq(time.Now())
 		_ = k.adopt(ctx, r)
 	}
 	k.mu.Unlock()
-	for in := range k.locations {
-		if changed {
-			_, _ = objstore.Await(ctx, func() (any, error) { return nil, r.Put(ctx, in) })
-		}
+	if !changed {
+		return
 	}
+	var storing sync.WaitGroup
+	for in := range k.locations {
+		storing.Go(func() { _, _ = objstore.Await(ctx, func() (any, error) { return nil, r.Put(ctx, in) }) })
+	}
+	storing.Wait()
 }

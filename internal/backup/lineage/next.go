@@ -16,15 +16,19 @@ type Store struct {
 	Member  bool   // other nodes may have the same data
 	Carried Record // the one in its data directory when it started
 	Running bool   // it has recorded the data since it started, so a later record is not its own
+	Last    Record // the one that it has stored last; its machine may have been renamed since
 	Every   time.Duration
 }
 
 // Next returns the record that describes s. It has a new Seq unless it is in the catalog.
 func (c Catalog) Next(s Store, now time.Time) Record {
 	r := c.last(func(r Record) bool { return r.Data == s.Data && s.Writer.Is(r.Writer) })
+	if s.Last.Data == s.Data {
+		r = s.Last
+	}
 	before := c.last(func(o Record) bool { return o.Data != s.Data && s.Writer.Is(o.Writer) })
-	// A new record shows that a copy is not the successor.
-	overtaken := slices.ContainsFunc(c.Records, func(o Record) bool { return o.Parent == r.Series && o.Seq > r.Seq })
+	// A new record shows that a copy, or a restore that never ran, is not the successor.
+	overtaken := c.last(func(o Record) bool { return o.Parent == r.Series || o.Replaces == r.Series }).Seq > r.Seq
 	interim := c.interim(r)
 	switch {
 	case !r.Exists():
@@ -38,13 +42,11 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 		if s.Writer.SameMachine(interim.Writer) { // another machine may still serve it
 			r.Replaces, r.Since = interim.Series, now
 		}
-		r.Notices = slices.DeleteFunc(c.Notices(r.Series), func(n notice.Notice) bool { return n.Kind == notice.Interim && n.Series == interim.Series })
-		r.Notices = append(r.Notices, notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since})
-	case before.Seq > r.Seq && !s.Running: // a restore that never ran
-	case r.Every == s.Every && r.Writer.Mount == s.Writer.Mount && !overtaken:
+		r.Notices = append(c.Notices(r.Series), notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since})
+	case r.Every == s.Every && r.Writer.Is(s.Writer) && r.Writer.Mount == s.Writer.Mount && !overtaken:
 		return r
 	}
-	if ended := c.newest(cmp.Or(r.Replaces, r.Parent)); now.Before(ended) && r.Since.Before(ended) { // the clock is not set yet
+	if ended := c.Newest(cmp.Or(r.Replaces, r.Parent)); now.Before(ended) { // the clock is not set yet
 		r.Since = ended
 	}
 	r.Seq, r.Writer, r.Every, r.Served = c.NextSeq(now), s.Writer, s.Every, true
@@ -58,18 +60,18 @@ func (c Catalog) interim(r Record) Record {
 			return false
 		}
 		replacement := o.Began == Restored && slices.Contains(c.Ancestry(o.Series), r.Series)
-		return r.Writer.Is(o.Writer) || (replacement || r.Writer.SameMachine(o.Writer)) && !c.outlasts(r.Series, o)
+		return r.Writer.Is(o.Writer) || (replacement || r.Writer.SameMachine(o.Writer)) && !c.usedAfter(r.Series, o)
 	})
 }
 
 // first describes data that its writer has not recorded yet.
 func (c Catalog) first(s Store, now time.Time) Record {
 	r := Record{Series: s.Data, Data: s.Data, Lineage: s.Data, Began: Created, Since: now}
-	find := func(match func(Record) bool) Record { // among clones, the writer's own
-		if s.Carried.Exists() && match(s.Carried) {
+	find := func(match func(Record) bool) Record { // among clones, this machine's
+		if match(s.Carried) {
 			return s.Carried
 		}
-		if own := c.filter(match).Own(s.Writer); own.Exists() {
+		if own := c.filter(match).last(func(o Record) bool { return s.Writer.SameMachine(o.Writer) }); own.Exists() {
 			return own
 		}
 		return c.last(match)
@@ -78,12 +80,15 @@ func (c Catalog) first(s Store, now time.Time) Record {
 	founded := find(func(o Record) bool { return o.Data == s.Founded })
 	original := find(func(o Record) bool { return o.Data == s.Data && o.Seq > 0 })
 	source := find(func(o Record) bool { return Descends(name, o.Data) })
-	peer := find(func(o Record) bool {
-		return o.Data == s.Data && o.Seq > 0 && (s.Member || !s.Writer.IsDirectory() && o.Writer.Place == s.Writer.Place)
-	})
+	peer := original
+	if !s.Member {
+		peer = find(func(o Record) bool {
+			return o.Data == s.Data && !s.Writer.IsDirectory() && o.Writer.Place == s.Writer.Place
+		})
+	}
 	var parent Record
 	switch {
-	case peer.Exists() && (peer.Parent != "" || !founded.Exists()):
+	case peer.Exists() && !founded.Exists():
 		peer.Since = now
 		return peer
 	case original.Exists() && !peer.Exists():
@@ -102,16 +107,4 @@ func (c Catalog) first(s Store, now time.Time) Record {
 	}
 	r.Parent, r.Lineage, r.Notices = parent.Series, c.Of(parent.Series).Lineage, c.Notices(parent.Series)
 	return r
-}
-
-// keptRecords is how many of a writer's records stay in any case. They name the origins of recent timelines.
-const keptRecords = 8
-
-// obsolete returns the records of w that no snapshot needs.
-func (c Catalog) obsolete(w Writer) Records {
-	own := c.filter(func(r Record) bool { return w.Is(r.Writer) })
-	return own[:max(len(own)-keptRecords, 0)].filter(func(r Record) bool {
-		outdated := own.last(func(o Record) bool { return o.Series == r.Series }).Seq > r.Seq
-		return outdated || len(c.snapshots[r.Series])+len(c.snapshots[r.Parent]) == 0
-	})
 }

@@ -1,5 +1,6 @@
 // Package lineage records where stores and their backups come from, and has the rules that rest on
-// these records: which backup is a server's own, what an empty server does, and which snapshots expire.
+// these records: which backup is a server's own, whether one is ahead of the data, what an empty server
+// does, and which snapshots expire.
 //
 // Three IDs describe a store:
 //
@@ -15,6 +16,7 @@
 // # Limits
 //
 //   - A clone of all nodes of a cluster, or of a database under the same URL, keeps its series.
+//   - A moved disk cannot be told from the clone of an offline site, so such a clone hides its original until that is back.
 //   - Instances that name one database by different hosts count as copies of each other.
 package lineage
 
@@ -129,28 +131,30 @@ func (rs Records) Ancestry(series string) (all []string) {
 // Discarded reports whether the operator has given up the series old for another: by a reset of
 // one of its writers, or by acknowledging that it was only an Interim.
 func (rs Records) Discarded(old, series string) bool {
-	accepted := slices.ContainsFunc(rs.acknowledged(series), func(key string) bool {
-		return key == notice.Notice{Kind: notice.Interim, Series: old, Time: rs.last(func(r Record) bool { return r.Series == old }).Since}.Key()
-	})
+	interim := notice.Notice{Kind: notice.Interim, Series: old, Time: rs.last(func(r Record) bool { return r.Series == old }).Since}
+	accepted := slices.Contains(rs.acknowledged(series), interim.Key())
 	return accepted || slices.ContainsFunc(rs.Ancestry(series), func(ancestor string) bool {
 		reset := rs.Of(ancestor)
 		had := rs.last(func(r Record) bool { return r.Series == old && r.Writer.Is(reset.Writer) })
-		return reset.Began == Reset && had.Exists() && had.Seq < reset.Seq && rs.Of(old).Lineage != reset.Lineage
+		return reset.Began == Reset && had.Exists() && had.Seq < reset.Seq
 	})
 }
 
 // Notices returns the stored notices of a series that no server has acknowledged.
-func (rs Records) Notices(series string) (open []notice.Notice) {
+func (rs Records) Notices(series string) []notice.Notice {
 	seen := rs.acknowledged(series)
-	for _, r := range rs {
+	return slices.DeleteFunc(rs.allNotices(series), func(n notice.Notice) bool { return slices.Contains(seen, n.Key()) })
+}
+
+func (rs Records) allNotices(series string) (all []notice.Notice) {
+	for _, r := range rs.filter(func(r Record) bool { return r.Series == series }) {
 		for _, n := range r.Notices {
-			if r.Series == series && !slices.Contains(seen, n.Key()) {
-				open = append(open, n)
-				seen = append(seen, n.Key())
+			if !slices.ContainsFunc(all, func(o notice.Notice) bool { return o.Key() == n.Key() }) {
+				all = append(all, n)
 			}
 		}
 	}
-	return open
+	return all
 }
 
 func (rs Records) acknowledged(series string) (keys []string) {

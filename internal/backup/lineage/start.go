@@ -18,6 +18,7 @@ type EmptyStart struct {
 	Unmounted bool     // the writer's data was on a volume, and none is there now
 	LogLacks  bool     // a continuous backup is configured, and does not end with the chosen data
 	OwnOnly   bool     // the operator allows no other machine's backup
+	Anonymous bool     // see Writer.IsAnonymous
 }
 
 // Outcome is what a server without data does.
@@ -32,6 +33,7 @@ const (
 	RefuseElsewhere
 	RefuseSeveral
 	RefuseForeign
+	RefuseAnonymous
 	RefuseLog
 )
 
@@ -46,10 +48,12 @@ func (e EmptyStart) Decide() Outcome {
 		return RefuseUnmounted
 	case e.OwnReset:
 		return StartOver
-	case e.Rival.Exists():
+	case len(e.Rivals) > 0:
 		return RefuseSeveral
 	case e.Stranger, e.Reset, e.OwnOnly && e.Relation > Presumed:
 		return RefuseForeign
+	case e.OwnOnly && e.Anonymous:
+		return RefuseAnonymous
 	case e.LogLacks:
 		return RefuseLog
 	}

@@ -1,13 +1,9 @@
 package lineage
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"fmt"
-	"io/fs"
-	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,9 +31,8 @@ type Writer struct {
 func Here(machineName, server, place string) Writer {
 	machineName = strings.TrimSpace(machineName)
 	w := Writer{Host: machineName, Machine: keyedHash(machineName, "name")}
-	if machineName == "" {
-		w = readMachine(os.DirFS("/"))
-		w.Host, _ = os.Hostname() // the other facts remain
+	if m, probed := Probe(machineName); probed {
+		w = m.writer()
 	}
 	w.Place = place
 	if w.IsDirectory() {
@@ -62,26 +57,6 @@ func databaseOf(url string) string {
 	return strings.TrimSuffix(address+"?"+strings.Join(parameters, "&"), "?")
 }
 
-func readMachine(root fs.FS) (w Writer) {
-	read := func(name string) string {
-		text, _ := fs.ReadFile(root, name) // containers and other systems lack these files
-		return strings.TrimSpace(string(text))
-	}
-	id := cmp.Or(read("etc/machine-id"), read("var/lib/dbus/machine-id"))
-	if id != "" && id != "uninitialized" {
-		w.Machine = keyedHash(id, "machine")
-	}
-	devices, _ := fs.Glob(root, "sys/class/net/*/device") // the pattern is valid
-	for _, device := range devices {
-		const permanent = "0"
-		adapter := path.Dir(device)
-		if address := read(adapter + "/address"); strings.Trim(address, "0:") != "" && read(adapter+"/addr_assign_type") == permanent {
-			w.Adapters = append(w.Adapters, keyedHash(id, address))
-		}
-	}
-	return w
-}
-
 // keyedHash hides the machine ID, as machine-id(5) asks.
 func keyedHash(key, subject string) string {
 	mac := hmac.New(sha256.New, []byte(key))
@@ -101,7 +76,7 @@ func (w Writer) SameMachine(o Writer) bool {
 	case w.Place == "" || o.Place == "" || w.IsPod() != o.IsPod():
 		return false
 	case w.IsPod():
-		return w.Server == o.Server || w.Server == "" || o.Server == ""
+		return w.Server == o.Server || w.IsDirectory() != o.IsDirectory()
 	case w.Host != o.Host || w.Machine != o.Machine:
 		return false
 	}
@@ -109,10 +84,10 @@ func (w Writer) SameMachine(o Writer) bool {
 	return len(w.Adapters) == 0 || len(o.Adapters) == 0 || slices.ContainsFunc(w.Adapters, shared)
 }
 
-// sameHardware is SameMachine for a host that may have been renamed.
-func (w Writer) sameHardware(o Writer) bool {
-	w.Host = o.Host
-	return w.SameMachine(o)
+// IsAnonymous reports whether another site's container with default settings would be the same writer.
+func (w Writer) IsAnonymous() bool {
+	unnamedPod := w.IsPod() && w.Server == "default"
+	return unnamedPod || w.Machine == keyedHash(idOfImage, "machine") && len(w.Adapters) == 0
 }
 
 // Is reports whether both writers have the same machine and location.

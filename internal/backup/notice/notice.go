@@ -5,6 +5,8 @@ package notice
 import (
 	"fmt"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 )
 
 // Kind is the subject of a Notice.
@@ -16,6 +18,8 @@ const (
 	ForeignRestore Kind = "restored-foreign" // or that of another machine or location
 	Interim        Kind = "interim-data"     // other data was served while this data was away
 	Shared         Kind = "shared-location"  // another store has snapshots in the same location
+	Rollback       Kind = "rollback"         // the store's own backup has writes that the data lacks
+	Behind         Kind = "copy-behind"      // the backup of another copy of the data has such writes
 )
 
 // Notice is a fact that a server reports until the operator acknowledges it.
@@ -24,8 +28,20 @@ type Notice struct {
 	Series string    `json:"series"`           // of the other data
 	Origin string    `json:"origin"`           // of that series
 	Time   time.Time `json:"time,omitzero"`    // of the event
-	Backup string    `json:"backup,omitempty"` // that was restored
+	Backup string    `json:"backup,omitempty"` // that was restored, or has the later writes
 	State  time.Time `json:"state,omitzero"`   // of that backup
+
+	// Only for Rollback and Behind.
+	Revision int64 `json:"revision,omitempty"` // of that backup
+	Timeline int64 `json:"timeline,omitempty"` // 0 for a snapshot
+}
+
+// Source returns the arguments that select the backup for a restore, quoted for a shell.
+func (n Notice) Source() string {
+	if n.Timeline == 0 {
+		return shellquote.Word(n.Backup)
+	}
+	return fmt.Sprintf("%s --timeline=%d", shellquote.Word(n.Backup), n.Timeline)
 }
 
 // Key identifies the notice on all servers.

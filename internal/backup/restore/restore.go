@@ -74,6 +74,13 @@ func Blank() Source { return Source{Source: blank{}} }
 // IsBlank reports whether s is the source of a reset.
 func (s Source) IsBlank() bool { return s.Source == blank{} }
 
+// Notices returns the open notices of the source's data, except one that names this very state.
+func (s Source) Notices(known lineage.Catalog) []notice.Notice {
+	return slices.DeleteFunc(known.Notices(s.Origin.Series), func(n notice.Notice) bool {
+		return n.Series == s.Origin.Series && n.Revision == s.State().Revision
+	})
+}
+
 type blank struct{}
 
 func (blank) State() snapshot.State                                       { return snapshot.State{Revision: inventory.EmptyRevision} }

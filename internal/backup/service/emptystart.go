@@ -117,7 +117,7 @@ func (s *Service) readLocations(ctx context.Context) (*found, error) {
 // observe completes the facts for the decision.
 func (s *Service) observe(f *found) {
 	own := f.Own(s.writer)
-	e := lineage.EmptyStart{Choice: f.Choose(s.writer), OwnOnly: s.RestoreOrigin == OriginOwn}
+	e := lineage.EmptyStart{Choice: f.Choose(s.writer), OwnOnly: s.RestoreOrigin == OriginOwn, Anonymous: s.writer.IsAnonymous()}
 	_, reset := f.Resolve(own.Series)
 	_, shipped := f.TimelineOf(e.Record)
 	e.OwnReset = reset && e.Reset
@@ -159,8 +159,11 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 		return ErrElsewhere.Errorf("%s is empty, but this machine's data %s in %s: set --data-dir or --datastore back, or move the data with: %s. "+
 			"To use a backup instead, run keelson restore. %s", s.Location, state, f.elsewhere.Writer.Place, s.moveCommand(f.elsewhere.Writer), startOver)
 	case lineage.RefuseSeveral:
-		return ErrSeveral.Errorf("%s has backups of different data, such as %s (origin: %s) and %s (origin: %s): find the right one with keelson snapshot list, and pass it to keelson restore. %s",
-			location, f.start.Series, f.start.Origin(), f.start.Rival.Series, f.start.Rival.Origin(), startOver)
+		return ErrSeveral.Errorf("%s has backups of different data, such as %s: find the right one with keelson snapshot list, and pass it to keelson restore. %s",
+			location, f.start.Candidates(), startOver)
+	case lineage.RefuseAnonymous:
+		return ErrForeign.Errorf("this server has no data, and nothing tells its container from another site's, so the backups in %s may not be its own. "+
+			"Their origin is %s. Set --machine-name, and if they are this site's, run keelson restore. %s", location, f.start.Origin(), startOver)
 	case lineage.RefuseForeign:
 		return ErrForeign.Errorf("this server has no data, and the backups in %s are not its own. Their origin is %s. If this machine replaces that one, run keelson restore. "+
 			"If it is another site, give it its own backup location. %s", location, f.start.Origin(), startOver)

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,11 +21,16 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // stores returns the configured locations, that of the continuous backup first.
 func (s *Service) stores() []objstore.Store {
 	return slices.Compact(slices.DeleteFunc([]objstore.Store{s.logStore, s.snapshotStore}, func(in objstore.Store) bool { return in == nil }))
+}
+
+func (s *Service) here() lineage.Writer {
+	return lineage.Here(s.MachineName, s.Name, s.Location.String())
 }
 
 func (s *Service) prepareLineage(registry prometheus.Registerer) {
@@ -35,7 +41,7 @@ func (s *Service) prepareLineage(registry prometheus.Registerer) {
 	}
 	every := s.longestGap()
 	s.keeper = lineage.NewKeeper(dir, known, s.snapshotStore, s.logStore, func(data string) (lineage.Store, bool) {
-		store := lineage.Store{Writer: s.writer, Data: data, Every: every}
+		store := lineage.Store{Writer: s.here(), Data: data, Every: every}
 		if s.server.IsNode {
 			founded, _ := os.ReadFile(filepath.Join(dir, layout.BackupID)) // only a founder has one
 			store.Founded = strings.TrimSpace(string(founded))
@@ -43,18 +49,20 @@ func (s *Service) prepareLineage(registry prometheus.Registerer) {
 		}
 		return store, s.isWritten()
 	})
-	gauge := func(name, help string, shared bool) {
+	gauge := func(name, help string, kinds ...notice.Kind) {
 		promauto.With(registry).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (count float64) {
 			for _, n := range s.keeper.Notices() {
-				if shared == (n.Kind == notice.Shared) {
+				if slices.Contains(kinds, n.Kind) {
 					count++
 				}
 			}
 			return count
 		})
 	}
-	gauge("keelson_restore_unacknowledged", "Above 0 if the data may lack writes because of a restore at startup, or because other data was served in its place. keelson status --acknowledge resets it.", false)
-	gauge("keelson_backup_other_stores", "Number of other stores with snapshots in --snapshot-dir that are not acknowledged.", true)
+	gauge("keelson_restore_unacknowledged", "Above 0 if the data may lack writes because of a restore at startup or a rollback, "+
+		"or because other data was served in its place. keelson status --acknowledge resets it.",
+		notice.OwnRestore, notice.ForeignRestore, notice.Interim, notice.Rollback)
+	gauge("keelson_backup_other_stores", "Number of other stores with snapshots in --snapshot-dir that are not acknowledged.", notice.Shared)
 }
 
 func (s *Service) isWritten() bool { return s.server.Newest().Position() > 0 }
@@ -84,10 +92,7 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 	}
 	var first *inventory.Inventory
 	for failures := 0; ctx.Err() == nil; {
-		data, err := s.server.Now().Log.Name(ctx)
-		if err == nil {
-			err = s.keeper.Sync(ctx, in, data)
-		}
+		err := s.check(ctx, in)
 		checked()
 		pause := time.Minute
 		if objstore.IsS3(in.String()) {
@@ -98,7 +103,7 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 			if failures == 3 { // the backups create a missing directory before that
 				s.Log.WithError(err).WithField("place", in.String()).Warn("cannot record or check the origin of the backups; trying again")
 			}
-			jobs.Sleep(ctx, min(time.Second<<min(failures, 10), pause))
+			jobs.Sleep(ctx, time.Second<<min(failures, 5))
 			continue
 		}
 		failures = 0
@@ -110,6 +115,25 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 		}
 		jobs.Sleep(ctx, pause)
 	}
+}
+
+// check records the data in a location, and acts on what else is there.
+func (s *Service) check(ctx context.Context, in objstore.Store) error {
+	if _, err := s.currentRevision(ctx); err != nil { // a node needs its baseline before it waits for the location
+		return err
+	}
+	data, err := s.server.Now().Log.Name(ctx)
+	if err != nil {
+		return err
+	}
+	err = s.keeper.Sync(ctx, in, data)
+	if !s.keeper.HasRead(in, data) {
+		return err
+	}
+	if in == s.snapshotStore {
+		err = errors.Join(err, s.compareSnapshots(ctx))
+	}
+	return errors.Join(err, s.outrankInterim(ctx))
 }
 
 // markDrills marks the snapshots that a copy of this data makes while this server runs, so that no other
@@ -180,7 +204,13 @@ func (s *Service) Origin() *health.Origin {
 	if !own.Exists() || !s.isWritten() {
 		return nil
 	}
-	origin := &health.Origin{Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.keeper.Notices(), Acknowledged: own.Acknowledged, Mixed: c.HasOthers(own)}
+	origin := &health.Origin{
+		Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.keeper.Notices(), Acknowledged: own.Acknowledged,
+		Mixed: c.HasOthers(own), Anonymous: s.RestoreIfEmpty && s.RestoreOrigin == OriginOwn && own.Writer.IsAnonymous(),
+	}
+	if s.retention != (backup.Retention{}) {
+		origin.Leftovers = c.Leftovers(own)
+	}
 	if earlier, _ := c.Resolve(own.Series); slices.Index(c.Ancestry(own.Series), earlier.Series) > 0 {
 		newest, _ := c.Snapshot(earlier, own.Since)
 		origin.Inherited = newest.Time

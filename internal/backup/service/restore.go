@@ -125,7 +125,7 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 // and has lost nothing if its predecessor stopped normally.
 func (s *Service) notices(f *found, from restore.Source) []notice.Notice {
 	n := notice.Notice{Kind: notice.OwnRestore, Series: from.Origin.Series, Origin: from.Origin.Origin(), Time: time.Now(), Backup: from.Address, State: from.Time}
-	open := f.Notices(from.Origin.Series)
+	open := from.Notices(f.Catalog)
 	state, isLog := from.Source.(*continuous.Source)
 	switch relation := f.Relation(s.writer, from.Origin.Series); {
 	case from.IsBlank():
@@ -149,9 +149,9 @@ func (s *Service) open(ctx context.Context, f *found) (_ restore.Source, done st
 		return from, "restored the continuous backup", err
 	}
 	newest, rival := f.Snapshot(f.start.Record, time.Time{})
-	path := s.snapshotPath(f, newest)
+	path := s.snapshotPath(f.Catalog, newest)
 	if rival.ID != "" {
-		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore", path, s.snapshotPath(f, rival))
+		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore", path, s.snapshotPath(f.Catalog, rival))
 	}
 	log.WithField("backup", path).Info("there is no data; reading the newest snapshot")
 	file, err := s.openSnapshot(ctx, path)
@@ -161,8 +161,8 @@ func (s *Service) open(ctx context.Context, f *found) (_ restore.Source, done st
 	return restore.FromFile(file, path, f.Catalog), "restored the snapshot", nil
 }
 
-func (s *Service) snapshotPath(f *found, name inventory.Snapshot) string {
-	return strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + f.Inventory.File(name)
+func (s *Service) snapshotPath(c lineage.Catalog, name inventory.Snapshot) string {
+	return strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + c.Inventory.File(name)
 }
 
 func (s *Service) openContinuous(ctx context.Context, f *found, log *logrus.Entry) (restore.Source, error) {

@@ -16,6 +16,7 @@
 //   - A server that cannot reach the backup when a drill starts counts as dead. After a restart and a write it takes
 //     the backup back from the stopped drill, unless that had it for a day, or has the same host name and data
 //     directory.
+//   - Servers that share their data miss a rollback if they pass the backup's revision and restart before it answers.
 //   - A drill's snapshots are marked within a minute, or 15 minutes in S3.
 //   - A cluster with a witness restores at startup only with --cluster-size.
 package service
@@ -38,6 +39,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
@@ -71,10 +73,13 @@ type Service struct {
 	guard  plainGuard
 	server Server
 
-	writer   lineage.Writer
+	writer   lineage.Writer  // at the start
 	restored restore.Result  // set by Restore
 	keeper   *lineage.Keeper // nil without backups
 	checked  chan struct{}   // closed once the keeper has looked at a location
+
+	started            wallclock.Stamp
+	ofSnapshots, ofLog comparison
 
 	locating  singleflight.Group
 	versioned sync.Map // the locations whose bucket keeps deleted objects
@@ -97,7 +102,7 @@ type Service struct {
 
 // New checks the settings. It accesses no backup.
 func New(opt Options) (s *Service, err error) {
-	s = &Service{Options: opt, session: rand.Text(), checked: make(chan struct{})}
+	s = &Service{Options: opt, session: rand.Text(), checked: make(chan struct{}), started: wallclock.Mark(time.Now())}
 	s.Continuous = strings.TrimSpace(s.Continuous) // with a stray space, --restore-if-empty would find no backup
 	if s.Now == nil {
 		s.Now = time.Now
@@ -109,7 +114,7 @@ func New(opt Options) (s *Service, err error) {
 		return nil, err
 	}
 	if len(s.stores()) > 0 {
-		s.writer = lineage.Here(s.MachineName, s.Name, s.Location.String())
+		s.writer = s.here()
 	}
 	if !s.keys.Encrypts() {
 		s.guard = plainGuard{snapshotDirFlag: {store: s.snapshotStore}, continuousFlag: {store: s.logStore}}
@@ -123,6 +128,7 @@ func (s *Service) Attach(server Server, registry prometheus.Registerer) error {
 	s.server = server
 	if len(s.stores()) > 0 {
 		s.prepareLineage(registry)
+		s.prepareComparisons()
 	}
 	if s.logStore != nil {
 		s.metrics = continuous.NewMetrics(registry)

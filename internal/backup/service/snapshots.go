@@ -44,7 +44,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		work = place.dir
 	}
 	s.scheduler = backup.New(backup.Options{
-		Schedule: s.schedule, Retention: s.retention, Place: place, Dir: work,
+		Schedule: s.schedule, Retention: s.retention, Place: comparedPlace{place, &s.ofSnapshots}, Dir: work,
 		ID:       s.series,
 		Write:    s.writeSnapshot,
 		Verify:   readSnapshot,
@@ -57,6 +57,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Metrics:  backup.NewMetrics(registry),
 		Log:      s.Log.WithField("origin", s.writer.String()),
 
+		Held:          s.holdsSnapshot,
 		ExpireEarlier: s.expireEarlier,
 		OnNodeDisk:    func() bool { return !objstore.IsS3(s.Dir) && headroom.OnNodeDisk(place.dir, s.Location.Directory()) },
 	})
@@ -123,6 +124,9 @@ func (s *Service) retentionHold() string {
 	if s.Protection.MayLack(protection.SnapshotRetention) {
 		return "this server may lack the --snapshot-retention that they were made with"
 	}
+	if s.isWritten() && !s.ofSnapshots.done.Load() {
+		return "they have not been compared with the data yet"
+	}
 	for _, a := range s.server.Newest().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
 			return "the alarm CORRUPT is raised: the data of the nodes differs, and you may need an older backup"
@@ -139,6 +143,7 @@ func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 	if err := s.checkPeers(ctx); err != nil {
 		return c, err
 	}
+	_ = s.check(ctx, s.snapshotStore) // watchLineage reports a failure, and a snapshot is better than none
 	st, err := s.server.Serving(ctx)
 	if err != nil {
 		return c, err

@@ -16,6 +16,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -106,6 +108,18 @@ func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catal
 		err = errNoLog.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
 	}
 	return c, err
+}
+
+// warnOfLaterStates names the backups whose writes the data in from lacks, unless the operator has accepted that.
+func (c catalog) warnOfLaterStates(cmd *cobra.Command, from restore.Source) {
+	for _, n := range from.Notices(c.Catalog) {
+		switch n.Kind {
+		case notice.Rollback, notice.Behind:
+			cli.Warnf(cmd, "this backup lacks writes from before %s: to get those instead, restore %s", moment(n.State), n.Source())
+		case notice.Interim:
+			cli.Warnf(cmd, "this backup lacks the writes that clients made to other data from %s on: its backups have the ID %s", moment(n.Time), n.Series)
+		}
+	}
 }
 
 func (c catalog) empty() bool { return c.log == nil && len(c.files) == 0 }

@@ -84,10 +84,12 @@ func TestRestoreAtStartupIsReported(t *testing.T) {
 	}
 	s.loseDisk()
 	testaid.Must(t, os.Rename(s.dir+"/volume", s.dir+"/data"))
-	s.revision = 0
-	s.live("original", "back")
+	s.start()
+	s.AwaitLog("the revision was raised")
+	s.swap("original", "back")
+	s.AwaitLog(fmt.Sprintf("-%d-20", s.revision))
 	shows(t, clitest.ExitFailed, s.status(), "other data took its place")
-	shows(t, clitest.ExitOK, s.restore+"--dry-run", "revision 3,", "is intact")
+	shows(t, clitest.ExitOK, s.restore+"--dry-run", fmt.Sprintf("revision %d,", s.revision), "is intact", "made to other data")
 	clitest.Settles(t, clitest.ExitOK, s.status()+"--acknowledge")
 	s.stop()
 	s.live("back", "later")
@@ -181,6 +183,72 @@ func TestSnapshotsExpireAcrossRestores(t *testing.T) {
 		old, _ := filepath.Glob(backups + "/keelson-*-[12]-*")
 		return len(old) == 0
 	})
+}
+
+// TestOldCopyOnAnotherMachine: it may be a clone, so it gets only a warning, whose advice this test follows.
+func TestOldCopyOnAnotherMachine(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	backups := t.TempDir()
+	a, b := packagedSite(t, "a", backups), packagedSite(t, "b", backups)
+	a.live("", "old")
+	a.stop()
+	testaid.Must(t, exec.Command("cp", "-a", a.dir+"/data", b.dir).Run())
+	a.live("old", "later")
+	a.stop()
+	b.live("old", "diverged")
+	out := clitest.Settles(t, clitest.ExitOK, b.status(), "has backed up later writes", "/data on a")
+	if b.revision != a.revision {
+		t.Errorf("a clone's revision was raised to %d", b.revision)
+	}
+	b.stop()
+	shows(t, clitest.ExitOK, b.restore+"--dry-run", "to get those instead")
+	shows(t, clitest.ExitOK, b.restore+"--yes "+regexp.MustCompile(`\S+\.db`).FindString(out))
+	b.live("later", "continued")
+	clitest.Settles(t, clitest.ExitOK, b.status(), "!later writes", "!other store")
+}
+
+// TestRetire moves a disk through many machines, follows the warning about their snapshots, and then retires the site.
+func TestRetire(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	root := t.TempDir()
+	testaid.Must(t, os.Mkdir(root+"/log", 0o700))
+	s := packagedSite(t, "m0", root+"/daily", "continuous-backup: "+root+"/log")
+	neighbor := packagedSite(t, "n", root+"/neighbor")
+	neighbor.live("", "v")
+	s.live("", "v")
+	for i := 1; i <= 8; i++ {
+		s.stop()
+		s.live("v", "v", fmt.Sprint("--machine-name=m", i))
+	}
+	sites := func(want ...string) {
+		if out := shows(t, clitest.ExitOK, "snapshot list -r "+root, want...); strings.Count(out, "lineage") != len(want) {
+			t.Errorf("want only %q:\n%s", want, out)
+		}
+	}
+	ids := regexp.MustCompile(`\s[0-9a-f]{16}`)
+	_, advice, _ := strings.Cut(clitest.Settles(t, clitest.ExitOK, s.status(), "8 earlier machines", "!other store"), "retire")
+	retire := "snapshot retire " + root + "/daily" + strings.Join(ids.FindAllString(advice, 8), "")
+	shows(t, clitest.ExitOK, retire+" --dry-run", "/data on m0", "nothing was changed")
+	clitest.Prints(t, clitest.ExitFailed, retire, "confirm with --yes")
+	shows(t, clitest.ExitOK, retire+" --yes")
+	clitest.Settles(t, clitest.ExitOK, s.status(), "!earlier machines")
+	sites("on m8", "on n")
+	s.stop()
+
+	shows(t, clitest.ExitFailed, "snapshot retire --yes "+root+" m8", "no backup with the ID")
+	retire = "snapshot retire --yes " + root + " " + strings.ToUpper(lineage.Load(s.dir+"/data").Series)
+	refusal := clitest.Prints(t, clitest.ExitFailed, retire, "name those IDs as well")
+	for _, m := range regexp.MustCompile(`( [0-9a-f]{16}) \(origin`).FindAllStringSubmatch(refusal, -1) {
+		retire += m[1]
+	}
+	shows(t, clitest.ExitFailed, retire, "add --force")
+	shows(t, clitest.ExitOK, retire+" --force", "and the continuous backup")
+	sites("on n")
+	if left, _ := filepath.Glob(root + "/[dl]*/*"); len(left) > 0 {
+		t.Errorf("these files are left: %q", left)
+	}
 }
 
 func TestDryRunChangesNothing(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
+	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
@@ -120,14 +121,17 @@ func (r *recovery) confirm(ctx context.Context) error {
 	if r.yes || !r.Replace && r.foreign == "" {
 		return nil
 	}
-	if in, ok := r.cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
+	if r.foreign != "" {
+		return confirm(ctx, r.cmd, "Restore the data of "+r.foreign+"?")
+	}
+	return confirm(ctx, r.cmd, "Continue?")
+}
+
+func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
+	if in, ok := cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
 		return errors.New("nothing was changed: there is no terminal to ask on, so confirm with --yes")
 	}
-	question := "Continue?"
-	if r.foreign != "" {
-		question = "Restore the data of " + r.foreign + "?"
-	}
-	ask := func() (bool, error) { return cli.Confirm(r.cmd.InOrStdin(), r.cmd.ErrOrStderr(), question), nil }
+	ask := func() (bool, error) { return cli.Confirm(cmd.InOrStdin(), cmd.ErrOrStderr(), question), nil }
 	if yes, _ := objstore.Await(ctx, ask); !yes {
 		return errors.New("nothing was changed")
 	}

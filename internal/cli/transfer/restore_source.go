@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/waiting"
@@ -58,8 +59,25 @@ func (r *recovery) choose(ctx context.Context, source string, q continuous.Query
 	if err != nil {
 		return nil, tryAnother(err)
 	}
+	rollbacks := slices.DeleteFunc(b.Notices(c.Catalog), func(n notice.Notice) bool { return n.Kind != notice.Rollback })
+	if len(rollbacks) > 0 && !c.empty() && q == (continuous.Query{}) {
+		return nil, errors.Join(r.errRolledBack(b.Source, rollbacks), b.Close())
+	}
+	c.warnOfLaterStates(r.cmd, b.Source)
 	r.connect(own, c, b.Source)
 	return b, nil
+}
+
+func (r *recovery) errRolledBack(newest restore.Source, later []notice.Notice) error {
+	current := notice.Notice{Backup: newest.Address}
+	if state, isLog := newest.Source.(*continuous.Source); isLog {
+		current.Timeline = state.Timeline
+	}
+	text := "nothing was changed: the data was rolled back, and has had other writes since, so you have to choose"
+	for _, n := range later {
+		text += fmt.Sprintf("\nThe state before the rollback, from %s:\n  keelson restore %s%s", moment(n.State), n.Source(), r.typed)
+	}
+	return fmt.Errorf("%s\nThe state since the rollback, from %s:\n  keelson restore %s%s", text, moment(newest.Time), current.Source(), r.typed)
 }
 
 // connect tells the job of the server's own backups. Whatever the source, the server must be able to
@@ -90,9 +108,8 @@ func tryAnother(err error) error {
 // openBest opens the newer of the chosen store's snapshot and continuous backup.
 func (r *recovery) openBest(ctx context.Context, c catalog, choice lineage.Choice, q continuous.Query) (none restore.Source, err error) {
 	exact := q.Revision != 0 || q.Timeline != 0
-	if choice.Rival.Exists() && !exact {
-		return none, fmt.Errorf("the backups belong to different stores, such as %s (origin: %s) and %s (origin: %s), so you have to choose one",
-			choice.Series, choice.Origin(), choice.Rival.Series, choice.Rival.Origin())
+	if len(choice.Rivals) > 0 && !exact {
+		return none, fmt.Errorf("the backups belong to different stores, such as %s, so you have to choose one", choice.Candidates())
 	}
 	state, err := r.readLog(ctx, c, choice.Record, q)
 	if err != nil && (exact || !errors.Is(err, continuous.ErrOutside)) {

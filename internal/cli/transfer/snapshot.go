@@ -24,10 +24,10 @@ func newSnapshot(environ []string) *cobra.Command {
 				}
 				return config.Usagef("unknown command %q: keelson snapshot --help lists them", args[0])
 			}
-			return config.Usagef("name a command: keelson snapshot save, list, status or restore; keelson snapshot --help explains them")
+			return config.Usagef("name a command: keelson snapshot save, list, status, restore or retire; keelson snapshot --help explains them")
 		},
 	}
-	cmd.AddCommand(newSave(environ), newList(environ), newStatus(environ), newRestore(environ))
+	cmd.AddCommand(newSave(environ), newList(environ), newStatus(environ), newRestore(environ), newRetire(environ))
 	return cmd
 }
 

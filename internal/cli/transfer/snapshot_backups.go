@@ -85,7 +85,7 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 func (c catalog) newestSnapshot(at time.Time) (string, error) {
 	pathOf := func(s inventory.Snapshot) string { return strings.TrimPrefix(c.files[s], "file://") }
 	newest, rival := c.Inventory.Until(at).Newest()
-	if only := c.Choose(lineage.Writer{}); rival.ID != "" && only.Seq > 0 && !only.Rival.Exists() { // one store, before and after a restore
+	if only := c.Choose(lineage.Writer{}); rival.ID != "" && only.Seq > 0 && len(only.Rivals) == 0 { // one store, before and after a restore
 		newest, rival = c.Snapshot(only.Record, at)
 	}
 	switch {

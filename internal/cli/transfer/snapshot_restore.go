@@ -135,6 +135,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
 	noteOrigin(cmd, src.Origin)
+	found.warnOfLaterStates(cmd, src)
 	state := src.State()
 	if refused == nil && r.Replace {
 		if refused = checkNotTenant(ctx, cmd, &r.Job, state); refused == nil {

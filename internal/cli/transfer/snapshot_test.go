@@ -79,7 +79,7 @@ func TestSnapshotRefused(t *testing.T) {
 		want string
 		code int
 	}{
-		{[]string{}, "name a command: keelson snapshot save, list, status or restore", clitest.ExitUsage},
+		{[]string{}, "name a command: keelson snapshot save, list, status, restore or retire", clitest.ExitUsage},
 		{[]string{"sav", "x"}, `unknown command "sav"`, clitest.ExitUsage},
 		{[]string{"save"}, "name one file", clitest.ExitUsage},
 		{[]string{"save", ""}, "name one file", clitest.ExitUsage},

@@ -41,6 +41,12 @@ const (
 	Snapshots      = "snapshots"              // the default location of scheduled backups
 )
 
+// These have the revision at which a single server has started, until it has compared that kind of backup with it.
+const (
+	SnapshotBaseline = "baseline-for-snapshots"
+	LogBaseline      = "baseline-for-continuous-backup"
+)
+
 // RestoredFrom is written by a restore from a continuous backup, and removed by the next server that ships.
 // It is not synced.
 const RestoredFrom = "restored-from"
@@ -81,7 +87,7 @@ var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, R
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
-	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged}, Restored...)
+	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
 	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 

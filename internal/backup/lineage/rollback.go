@@ -1,0 +1,81 @@
+package lineage
+
+import (
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/format/bump"
+)
+
+// Baseline is the state in which a server has found its data. Backups are compared with it, since clients
+// may write far beyond their revisions before a location answers. Its JSON form is stored.
+type Baseline struct {
+	Revision int64 `json:"revision"`
+	Written  int64 `json:"written"` // see store.Written
+
+	// Time is set if other servers back up the same data. A backup made since then may have any revision.
+	Time time.Time `json:"-"`
+}
+
+// Lacks reports whether the data lacks writes of a backup that this server has not made itself.
+// current is the data's revision, read after the backup was listed.
+func (b Baseline) Lacks(revision int64, made time.Time, current int64) bool {
+	predates := b.Time.IsZero() || made.Add(time.Second).Before(b.Time) // made has whole seconds
+	return revision > current || predates && revision > b.Written && revision != b.Revision
+}
+
+// SnapshotsOfData returns the snapshots whose writes the data of r should have, sorted by revision.
+func (c Catalog) SnapshotsOfData(r Record) []inventory.Snapshot {
+	return slices.DeleteFunc(slices.Clone(c.Inventory.Snapshots), func(s inventory.Snapshot) bool {
+		inherited := r.Began == Copied && s.ID == r.Parent && !s.Time.After(r.Since)
+		return s.ID != r.Series && !inherited
+	})
+}
+
+// Lacking says what it means that the data of r lacks writes of a series of the same data. original says whether
+// that series' data location still has data. On another machine, an old copy cannot be told from a clone.
+func (c Catalog) Lacking(r Record, series string, original Presence) notice.Kind {
+	if series == r.Series || original != Present && c.wroteAny(series, r.Writer.SameMachine) {
+		return notice.Rollback
+	}
+	return notice.Behind
+}
+
+// Reached returns the highest revision that a series is known to have had.
+func (c Catalog) Reached(series string) int64 {
+	newest, _ := inventory.Inventory{Snapshots: c.snapshots[series]}.Newest()
+	return max(c.Of(series).Revision, newest.Revision)
+}
+
+// withNotice returns r with a notice of a later state, and whether that is news. The notice replaces those whose
+// state it includes, or the data at revision base. again says that an earlier acknowledgment does not count.
+func (c Catalog) withNotice(r Record, n notice.Notice, base int64, again bool) (_ Record, news bool) {
+	includes := func(revision int64, o notice.Notice) bool { // a raise separates two rollbacks
+		return o.Kind == n.Kind && revision >= o.Revision && !bump.IsRestore(o.Revision, revision)
+	}
+	all, open := c.allNotices(r.Series), c.Notices(r.Series)
+	known := all
+	if again {
+		known = open
+	}
+	if slices.ContainsFunc(known, func(o notice.Notice) bool { return o.Kind == n.Kind && includes(o.Revision, n) }) {
+		return r, false
+	}
+	for _, o := range open {
+		if includes(n.Revision, o) || includes(base, o) {
+			r.Acknowledged = append(slices.Clip(r.Acknowledged), o.Key())
+		}
+	}
+	n.Time = n.State.Add(time.Duration(len(all)) * time.Millisecond) // gives a new key, on which all servers agree
+	r.Notices = append(slices.Clip(r.Notices), n)
+	return r, true
+}
+
+// Holds reports whether an open notice of a series sends the operator to a snapshot, which must not expire meanwhile.
+func (c Catalog) Holds(series string, s inventory.Snapshot) bool {
+	return slices.ContainsFunc(c.Notices(series), func(n notice.Notice) bool {
+		return n.Series == s.ID && (n.Revision == s.Revision || n.Kind == notice.Interim)
+	})
+}

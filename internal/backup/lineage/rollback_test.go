@@ -1,0 +1,90 @@
+package lineage
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/format/bump"
+)
+
+func TestLacks(t *testing.T) {
+	start := time.Unix(1000, 5e8)
+	alone, shared, cut := Baseline{Revision: 10, Written: 10}, Baseline{10, 10, start}, Baseline{Revision: 10 + bump.Lazy, Written: 10}
+	for name, c := range map[string]struct {
+		Baseline
+		revision, made, current int64
+		want                    bool
+	}{
+		"older":                             {alone, 9, 900, 10, false},
+		"the same":                          {alone, 10, 900, 10, false},
+		"ahead":                             {alone, 11, 900, 10, true},
+		"overtaken, and without a clock":    {alone, 11, 2000, 99, true},
+		"overtaken on shared data":          {shared, 11, 900, 99, true},
+		"another server's":                  {shared, 11, 1000, 99, false},
+		"ahead, whatever the clock says":    {shared, 11, 2000, 10, true},
+		"before a power cut":                {cut, 10, 900, cut.Revision, false},
+		"just after a power cut":            {cut, cut.Revision, 900, cut.Revision, false},
+		"a rollback looks like a power cut": {cut, 11, 900, cut.Revision, true},
+	} {
+		if c.Lacks(c.revision, time.Unix(c.made, 0), c.current) != c.want {
+			t.Errorf("%s: want %t", name, c.want)
+		}
+	}
+}
+
+func TestWhoseWritesAreMissing(t *testing.T) {
+	for name, c := range map[string]struct {
+		story     *story // its last record asks
+		original  Presence
+		snapshots int
+		want      notice.Kind // if it lacks writes of dataA
+	}{
+		"in place":               {new(story).runs(siteB, dataB, 1).runs(siteA, dataA, 3), Present, 3, notice.Rollback},
+		"a database's new URL":   {new(story).runs(oldDB, dataA, 3).runs(newDB, dataA, 0), Unknown, 3, notice.Rollback},
+		"a copy on this machine": {afterA().runs(movedA, dataA, 0), Present, 3, notice.Behind},
+		"a clone":                {afterA().saves(dataB, 1).runs(siteB, dataA, 0).saves(dataA, 1), Absent, 3, notice.Behind},
+		"a drill":                {afterA().runs(siteB, restoredA, 0), Absent, 0, notice.Behind},
+	} {
+		catalog, r := c.story.catalog(), c.story.records[len(c.story.records)-1]
+		if found, got := catalog.SnapshotsOfData(r), catalog.Lacking(r, dataA, c.original); len(found) != c.snapshots || got != c.want {
+			t.Errorf("%s: %s, compared with %v", name, got, found)
+		}
+	}
+}
+
+func TestWithNotice(t *testing.T) {
+	const known, raised = 50, 2 * bump.Restore
+	for name, c := range map[string]struct {
+		kind                notice.Kind // of the known notice
+		acknowledged, again bool
+		base, revision      int64
+		want                []int64
+	}{
+		"another server has found it": {notice.Rollback, false, true, 10, known, []int64{known}},
+		"an earlier snapshot":         {notice.Rollback, false, false, 10, 40, []int64{known}},
+		"a later timeline":            {notice.Rollback, false, false, 10, 60, []int64{60}},
+		"acknowledged":                {notice.Rollback, true, false, 10, known, nil},
+		"the same rollback again":     {notice.Rollback, true, true, 10, known, []int64{known}},
+		"a second rollback":           {notice.Rollback, false, true, 10, raised, []int64{known, raised}},
+		"the right data is back":      {notice.Rollback, false, true, 55, raised, []int64{raised}},
+		"beside another kind":         {notice.Behind, false, true, 10, known, []int64{known, known}},
+	} {
+		s := afterA()
+		first := notice.Notice{Kind: c.kind, Series: dataA, Revision: known, State: s.now}
+		r, _ := s.catalog().withNotice(s.records[0], first, 10, true)
+		if c.acknowledged {
+			r.Acknowledged = []string{r.Notices[0].Key()}
+		}
+		s.records[0] = r
+		r, _ = s.catalog().withNotice(r, notice.Notice{Kind: notice.Rollback, Series: dataA, Revision: c.revision, State: s.now}, c.base, c.again)
+		var got []int64
+		for _, n := range (Records{r}).Notices(dataA) {
+			got = append(got, n.Revision)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

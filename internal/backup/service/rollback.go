@@ -1,0 +1,228 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+// comparison is the state of the search for later writes in one kind of backup. No request waits for it.
+type comparison struct {
+	baseline atomic.Pointer[lineage.Baseline] // nil until a node has caught up
+	file     string                           // keeps the baseline across restarts until done; empty for shared data
+	done     atomic.Bool                      // the location has answered
+	found    atomic.Bool                      // it had a later snapshot; two servers that look alike must not raise each other forever
+	made     sync.Map                         // the names of this process's snapshots
+}
+
+// isShared reports whether other servers may back up the same data.
+func (s *Service) isShared() bool { return s.server.IsNode || s.Location.Directory() == "" }
+
+// prepareComparisons is called before any client writes.
+func (s *Service) prepareComparisons() {
+	if s.snapshotStore != nil {
+		s.prepareComparison(&s.ofSnapshots, layout.SnapshotBaseline)
+	}
+	if s.logStore != nil {
+		s.prepareComparison(&s.ofLog, layout.LogBaseline)
+	}
+}
+
+func (s *Service) prepareComparison(c *comparison, file string) {
+	if s.server.IsNode {
+		return
+	}
+	b := &lineage.Baseline{Written: s.server.Newest().Written()}
+	b.Revision, _ = s.server.Newest().Revision()
+	c.baseline.Store(b)
+	if s.isShared() {
+		return
+	}
+	c.file = filepath.Join(s.Location.Directory(), file)
+	var earlier lineage.Baseline
+	if text, _ := os.ReadFile(c.file); json.Unmarshal(text, &earlier) == nil && earlier.Revision <= b.Revision {
+		c.baseline.Store(&earlier)
+	} else if s.isWritten() {
+		text, _ := json.Marshal(b) // it has only numbers
+		if err := durable.Write(c.file, text); err != nil {
+			s.Log.WithError(err).Warn("cannot record the revision at startup, so a restart while the backups are unreachable can hide a rollback")
+		}
+	}
+}
+
+// finish notes that the location has answered.
+func (c *comparison) finish() error {
+	err := c.removeFile()
+	c.done.Store(err == nil)
+	return err
+}
+
+// removeFile keeps the next start from taking this server's backups for a later state.
+func (c *comparison) removeFile() error {
+	if c.file == "" || layout.Lacks(filepath.Split(c.file)) {
+		return nil
+	}
+	return errors.Join(os.RemoveAll(c.file), durable.Sync(filepath.Dir(c.file)))
+}
+
+// comparedPlace tells a comparison of the server's own snapshots.
+type comparedPlace struct {
+	backup.Place
+	*comparison
+}
+
+// Keep implements backup.Place.
+func (p comparedPlace) Keep(ctx context.Context, path, name string) error {
+	if backup.IsAuxiliary(name) {
+		return p.Place.Keep(ctx, path, name)
+	}
+	p.made.Store(name, true)
+	if err := p.Place.Keep(ctx, path, name); err != nil {
+		return err
+	}
+	return p.removeFile() // the location may not allow a listing
+}
+
+// currentRevision includes all that any server has backed up. The first result is a node's baseline.
+func (s *Service) currentRevision(ctx context.Context) (int64, error) {
+	st, err := s.server.Serving(ctx)
+	if err == nil {
+		err = st.Fence(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	revision, _ := st.Revision()
+	b := &lineage.Baseline{Revision: revision, Written: revision}
+	s.ofSnapshots.baseline.CompareAndSwap(nil, b)
+	s.ofLog.baseline.CompareAndSwap(nil, b)
+	return revision, nil
+}
+
+// baselineOf follows a call of currentRevision.
+func (s *Service) baselineOf(c *comparison) lineage.Baseline {
+	b := *c.baseline.Load()
+	if s.isShared() {
+		b.Time = s.started.Time(time.Now())
+	}
+	return b
+}
+
+// compareSnapshots follows a listing of the snapshots.
+func (s *Service) compareSnapshots(ctx context.Context) error {
+	c, own := s.keeper.Catalog()
+	current, err := s.currentRevision(ctx)
+	if err != nil {
+		return err
+	}
+	baseline := s.baselineOf(&s.ofSnapshots)
+	if s.isShared() && s.ofSnapshots.done.Load() { // rely on the other servers' clocks only once
+		baseline.Written = current
+	}
+	for _, found := range slices.Backward(c.SnapshotsOfData(own)) {
+		_, made := s.ofSnapshots.made.Load(found.String())
+		if !made && !s.ofSnapshots.found.Load() && baseline.Lacks(found.Revision, found.Time, current) {
+			later := notice.Notice{Series: found.ID, Backup: s.snapshotPath(c, found), State: found.Time, Revision: found.Revision}
+			if err := s.reportLater(ctx, &s.ofSnapshots, later, current); err != nil {
+				return err
+			}
+			s.ofSnapshots.found.Store(true)
+		}
+	}
+	return s.ofSnapshots.finish()
+}
+
+// compareLog implements continuous.Options.Compare.
+func (s *Service) compareLog(ctx context.Context, last continuous.Timeline, diverged bool) (lacks bool, _ error) {
+	current, err := s.currentRevision(ctx)
+	if err != nil {
+		return false, err
+	}
+	lacks = diverged || !s.ofLog.done.Load() && s.baselineOf(&s.ofLog).Lacks(last.Newest.Revision, last.Newest.Time, current)
+	if lacks {
+		if err := s.check(ctx, s.logStore); err != nil && !errors.Is(err, lineage.ErrDamaged) { // the notice needs a record
+			return false, err
+		}
+		later := notice.Notice{
+			Series: last.Series(), Backup: s.logStore.String(), Timeline: last.Number, State: last.Newest.Time, Revision: last.Newest.Revision,
+		}
+		if err := s.reportLater(ctx, &s.ofLog, later, current); err != nil {
+			return false, err
+		}
+	}
+	return lacks, s.ofLog.finish()
+}
+
+// reportLater acts on a backup with writes that the data lacks. The notice comes first, since the raise hides the loss.
+func (s *Service) reportLater(ctx context.Context, in *comparison, later notice.Notice, current int64) error {
+	c, own := s.keeper.Catalog()
+	later.Origin = c.Of(later.Series).Origin()
+	later.Kind = c.Lacking(own, later.Series, presence(c.Of(later.Series).Writer))
+	raise := later.Kind == notice.Rollback && !bump.IsRestore(later.Revision, current)
+	s.keeper.Report(ctx, later, in.baseline.Load().Revision, raise)
+	if !raise {
+		return nil
+	}
+	return s.raise(ctx, later)
+}
+
+// wasAway reports whether this server has served a series in the place of its data, and that is not acknowledged.
+func (s *Service) wasAway(series string) bool {
+	c, own := s.keeper.Catalog()
+	return c.Relation(own.Writer, series) == lineage.Own &&
+		slices.ContainsFunc(c.Notices(own.Series), func(n notice.Notice) bool { return n.Kind == notice.Interim && n.Series == series })
+}
+
+// outrankInterim raises data that has come back above the data that was served in its place.
+func (s *Service) outrankInterim(ctx context.Context) error {
+	c, own := s.keeper.Catalog()
+	current, _ := s.server.Newest().Revision()
+	for _, n := range c.Notices(own.Series) {
+		if s.wasAway(n.Series) && c.Reached(n.Series) > current {
+			return s.raise(ctx, notice.Notice{Origin: n.Origin, Revision: c.Reached(n.Series), State: n.Time})
+		}
+	}
+	return nil
+}
+
+func (s *Service) raise(ctx context.Context, later notice.Notice) error {
+	st, err := s.server.Serving(ctx)
+	if err == nil {
+		err = st.Raise(ctx, later.Revision, bump.ForAge(time.Since(later.State)))
+	}
+	if err == nil {
+		raised, _ := st.Revision()
+		s.Log.WithFields(logrus.Fields{"origin": later.Origin, "reached": later.Revision, "raised": raised}).
+			Error("the data is older than its backup, so the revision was raised and clients list again: run keelson status")
+	}
+	return err
+}
+
+// holdsSnapshot implements backup.Options.Held.
+func (s *Service) holdsSnapshot(name string) bool {
+	found, _ := inventory.ParseName(name)
+	c, own := s.keeper.Catalog()
+	return c.Holds(own.Series, found)
+}
+
+// holdsTimeline implements continuous.Options.Held.
+func (s *Service) holdsTimeline(number int64) bool {
+	return slices.ContainsFunc(s.keeper.Notices(), func(n notice.Notice) bool { return n.Timeline == number })
+}

@@ -1,0 +1,390 @@
+package backup_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"database/sql"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+// modelRetention is how many snapshots a site keeps.
+const modelRetention = 3
+
+// A machine name with commas lists the facts of a made-up machine.
+func init() {
+	probe := lineage.Probe
+	lineage.Probe = func(name string) (lineage.Machine, bool) {
+		if f := strings.Split(name, ","); len(f) > 1 {
+			return lineage.Machine{Host: f[0], ID: f[1], FileSystem: f[2], Addresses: strings.Fields(f[3])}, true
+		}
+		return probe(name)
+	}
+}
+
+// inEachWorld runs a test with each kind of backup on each datastore.
+func inEachWorld(t *testing.T, datastores []string, test func(*world)) {
+	var playing sync.WaitGroup // tests that set variables cannot be parallel
+	for _, datastore := range datastores {
+		for _, backups := range []string{"snapshots", "continuous"} {
+			playing.Go(func() {
+				t.Run(datastore+"-"+backups, func(t *testing.T) { test(newWorld(t, datastore, backups == "continuous")) })
+			})
+		}
+	}
+	playing.Wait()
+}
+
+// world has sites with one kind of datastore, and one bucket.
+type world struct {
+	*testing.T
+	random     *rand.Rand
+	dir        string
+	nodes      int
+	datastore  string
+	pg         *pgtest.Server
+	my         *mytest.Server
+	continuous bool
+	names      int
+	served     map[string]bool // the writes that some server has found at its start
+	crowded    map[string]bool // the prefixes that several sites have used
+
+	// A cloned cluster keeps its series, so the manual requires another location for it.
+	clonedCluster bool
+}
+
+// modelSite is a site, and what its operator believes.
+type modelSite struct {
+	machine, id, adapter  string // without an ID, each boot makes one
+	place, prefix, origin string
+
+	want  string   // the last write
+	saved string   // the last write that is certainly backed up
+	had   []string // all that it has served
+
+	revision int64 // of the last write
+	harmless bool  // nothing that has happened since its last start deserves an alarm
+	kept     int   // how many snapshots of earlier machines and stores may stay
+
+	refusal advice.Code // why its last start needed the operator
+}
+
+func newWorld(t *testing.T, datastore string, continuous bool) *world {
+	w := &world{T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, datastore: datastore, crowded: map[string]bool{}, continuous: continuous, served: map[string]bool{}}
+	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
+		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
+	}
+	switch datastore {
+	case "cluster":
+		w.nodes = 3
+	case "postgres":
+		w.pg = pgtest.ForTest(t)
+	case "mysql":
+		w.my = mytest.ForTest(t)
+	}
+	return w
+}
+
+func (w *world) newSite(origin string) *modelSite {
+	s := &modelSite{place: w.newPlace(""), prefix: w.name("site"), origin: origin}
+	w.newMachine(s)
+	return s
+}
+
+func (w *world) newMachine(s *modelSite) {
+	s.machine, s.id, s.adapter = w.name("m"), w.name("id"), w.name("mac")
+	if w.random.IntN(2) == 0 {
+		s.id = ""
+	}
+}
+
+func (w *world) name(kind string) string {
+	w.names++
+	return fmt.Sprint(kind, w.names)
+}
+
+// newPlace returns a data location with a copy of another one, or an empty one.
+func (w *world) newPlace(from string) string {
+	place := w.name("p")
+	w.replace(place, from)
+	return place
+}
+
+func (w *world) replace(place, from string) {
+	if w.my != nil {
+		w.replaceMySQL(place, from)
+		return
+	}
+	if w.pg == nil {
+		testaid.Must(w, os.RemoveAll(filepath.Join(w.dir, place)))
+		if from != "" {
+			testaid.Must(w, exec.Command("cp", "-a", filepath.Join(w.dir, from), filepath.Join(w.dir, place)).Run())
+		}
+		return
+	}
+	db, err := pgx.Connect(w.Context(), w.pg.URL("postgres"))
+	testaid.Must(w, err)
+	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "DROP DATABASE IF EXISTS "+place)))
+	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "CREATE DATABASE "+place+" TEMPLATE "+cmp.Or(from, "template0"))))
+	testaid.Must(w, db.Close(w.Context()))
+}
+
+func (w *world) replaceMySQL(place, from string) {
+	db, err := sql.Open("mysql", w.my.DSN(""))
+	testaid.Must(w, err)
+	defer db.Close()
+	var tables sql.NullString
+	testaid.Must(w, db.QueryRow("SELECT GROUP_CONCAT(table_name SEPARATOR ' ') FROM information_schema.tables WHERE table_schema = ? AND table_type != 'VIEW'", from).Scan(&tables))
+	statements := []string{"DROP DATABASE IF EXISTS " + place, "CREATE DATABASE " + place}
+	for table := range strings.FieldsSeq(tables.String) {
+		to, original := place+"."+table, from+"."+table
+		statements = append(statements, "CREATE TABLE "+to+" LIKE "+original, "INSERT INTO "+to+" SELECT * FROM "+original)
+	}
+	for _, statement := range statements {
+		testaid.Must(w, clitest.ErrOf(db.Exec(statement)))
+	}
+}
+
+// database returns the URL of a site's database, or "" for SQLite.
+func (w *world) database(s *modelSite) string {
+	switch {
+	case w.pg != nil:
+		return w.pg.URL(s.place)
+	case w.my != nil:
+		return w.my.URL(s.place)
+	}
+	return ""
+}
+
+func (w *world) location(s *modelSite) string { return "s3://backups/" + w.Name() + "/" + s.prefix }
+
+func (w *world) flags(s *modelSite, node int) []string {
+	location, id := w.location(s), s.id+",ext4"
+	if s.id == "" {
+		id = w.name("boot") + ",tmpfs"
+	}
+	flags := strings.Fields(fmt.Sprintf("--history-retention=1h --data-dir=%[3]s/%[4]s/%[2]d --listen-client-urls=unix://%[3]s/%[1]s-%[2]d.sock", s.machine, node, w.dir, s.place))
+	flags = append(flags, fmt.Sprintf("--machine-name=%s-%d,%s,%s", s.machine, node, id, s.adapter), fmt.Sprint("--snapshot-retention=", modelRetention))
+	flags = append(flags, "--snapshot-schedule=@every 1s", "--snapshot-dir="+location+"/daily", "--restore-if-empty", "--restore-origin="+s.origin)
+	if w.continuous {
+		flags = append(flags, "--continuous-backup="+location+"/log", "--continuous-backup-interval=20ms")
+	}
+	if url := w.database(s); url != "" {
+		flags = append(flags, "--datastore="+url)
+	}
+	if w.nodes > 1 {
+		peer := "unix://" + w.dir + "/peer"
+		flags = append(flags, strings.Fields(fmt.Sprintf("--name=n%d --listen-peer-urls=%s%[1]d --join=%[2]s0,%[2]s1,%[2]s2 --cluster-size=3", node, peer))...)
+	}
+	return flags
+}
+
+// recover runs restore or reset, and the command that they print for the other nodes. If restore cannot
+// choose, the operator starts over.
+func (w *world) recover(s *modelSite, command string) {
+	out, errs, code := clitest.Run(w.T, nil, append(strings.Fields(command+" --yes"), w.flags(s, 0)...)...)
+	w.Logf("%s\n%s%s", command, out, errs)
+	switch {
+	case code != 0 && command == "restore" && strings.Contains(errs, "keelson restore SOURCE"):
+		w.recover(s, "reset")
+		return
+	case code != 0:
+		w.FailNow()
+	}
+	for node := 1; node < w.nodes; node++ {
+		clitest.MustRun(w.T, append([]string{"restore", "--rejoin", "--yes"}, w.flags(s, node)...)...)
+	}
+	s.want = ""
+	if command == "reset" {
+		s.kept += 2 * modelRetention // also those of its earlier IDs
+	} else {
+		from := cmp.Or(w.database(s), fmt.Sprintf("%s/%s/0", w.dir, s.place))
+		value, _, _ := clitest.Run(w.T, nil, "get", "/k", "--from="+from)
+		s.want = strings.TrimSpace(value)
+		if !slices.Contains(s.had, s.want) && !strings.Contains(out, "belongs to another machine") {
+			w.Fatalf("restore has not said that %q is foreign", s.want)
+		}
+	}
+}
+
+// start returns the endpoint of the running site, or why a server has refused to start.
+func (w *world) start(s *modelSite) (endpoint string, stop func(), _ error) {
+	ctx, cancel := context.WithCancelCause(w.Context())
+	servers := make([]*embed.Server, w.nodes)
+	var starting sync.WaitGroup
+	for node := range servers {
+		settings := cli.AddDataFlags(new(cobra.Command))
+		testaid.Must(w, errors.Join(settings.Flags.Parse(w.flags(s, node)), settings.Config.Read(settings.Flags, nil)))
+		settings.Config.Server.Logger = testaid.NoLog()
+		starting.Go(func() {
+			server, err := embed.Start(ctx, settings.Config.Server)
+			if err != nil {
+				cancel(err)
+				return
+			}
+			servers[node] = server
+			select {
+			case <-server.Ready():
+			case <-server.Done():
+				cancel(server.Err())
+			}
+		})
+	}
+	starting.Wait()
+	stop = func() {
+		cancel(nil)
+		for _, server := range servers {
+			if server != nil {
+				_ = server.Close()
+			}
+		}
+	}
+	if err := context.Cause(ctx); err != nil {
+		stop()
+		return "", nil, err
+	}
+	return servers[0].Endpoint(), stop, nil
+}
+
+// connect starts a site that must not refuse.
+func (w *world) connect(s *modelSite) (endpoint string, _ *clientv3.Client, stop func()) {
+	endpoint, stop, err := w.start(s)
+	testaid.Must(w, err)
+	w.Cleanup(stop)
+	return endpoint, clitest.Connect(w.T, endpoint), stop
+}
+
+// boot runs a site for a while. It returns what the site has served first.
+func (w *world) boot(s *modelSite, meanwhile func()) (served string) {
+	endpoint, stop, err := w.start(s)
+	s.refusal = advice.CodeOf(err)
+	if err != nil {
+		w.Log(err)
+		if !slices.Contains([]advice.Code{service.ErrElsewhere, service.ErrSeveral, service.ErrForeign, service.ErrLogLacks}, s.refusal) {
+			w.FailNow()
+		}
+		w.recover(s, []string{"restore", "reset"}[w.random.IntN(2)])
+		endpoint, stop, err = w.start(s)
+		testaid.Must(w, err)
+	}
+	defer stop()
+	c := clitest.Connect(w.T, endpoint)
+	defer c.Close()
+	served = w.read(c)
+	w.Logf("%s serves %q", s.machine, served)
+	if served != s.want {
+		clitest.Settles(w.T, clitest.ExitFailed, "status --endpoints="+endpoint, "To accept the current data")
+		if slices.Contains(s.had, served) && s.refusal == "" && !w.crowded[s.prefix] {
+			testaid.Eventually(w, "old data has a new revision", func() bool {
+				got, err := c.Get(w.Context(), "/k")
+				return err == nil && got.Header.Revision > s.revision
+			})
+		}
+	}
+	if served != "" && served != s.want && s.origin == "own" && !slices.Contains(s.had, served) {
+		w.Fatal("that is another site's data")
+	}
+	s.had = append(s.had, served)
+	w.served[served] = true
+	w.awaitSnapshot(s, w.write(s, c))
+	s.saved = s.want
+	if s.harmless {
+		w.expectHealthy(s, endpoint)
+	}
+	testaid.Eventually(w, "all nodes have recorded the data, and nothing is left to acknowledge", func() bool {
+		out, _, _ := clitest.Run(w.T, nil, "status", "--acknowledge", "-o=json", "--timeout=20s", "--endpoints="+endpoint)
+		return strings.Count(out, `"backup_id"`) >= w.nodes && !strings.Contains(out, `"notices"`) && !strings.Contains(out, `"learner"`)
+	})
+	if meanwhile != nil {
+		meanwhile()
+	}
+	w.write(s, c)
+	return served
+}
+
+func (w *world) read(c *clientv3.Client) (served string) {
+	testaid.Eventually(w, "a read", func() bool {
+		got, err := c.Get(w.Context(), "/k")
+		if err == nil && got.Count > 0 {
+			served = string(got.Kvs[0].Value)
+		}
+		return err == nil
+	})
+	return served
+}
+
+func (w *world) write(s *modelSite, c *clientv3.Client) int64 {
+	s.want = w.name(s.machine + "-write")
+	s.had = append(s.had, s.want)
+	testaid.Eventually(w, "a write", func() bool {
+		put, err := c.Put(w.Context(), "/k", s.want)
+		if err == nil {
+			s.revision = put.Header.Revision
+		}
+		return err == nil
+	})
+	return s.revision
+}
+
+func (w *world) awaitSnapshot(s *modelSite, revision int64) {
+	line := regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s-`, revision, s.machine))
+	testaid.Eventually(w, "a snapshot", func() bool {
+		time.Sleep(200 * time.Millisecond) // a listing is expensive
+		out, _, _ := clitest.Run(w.T, nil, "snapshot", "list", w.location(s)+"/daily")
+		return line.MatchString(out)
+	})
+}
+
+// awaitNextSecond lets the whole seconds of the backups' times fall before the next start.
+func (w *world) awaitNextSecond() {
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+}
+
+// expectHealthy checks that a site raises no alarm. Alone in its prefix, it must also be one site within its retention.
+func (w *world) expectHealthy(s *modelSite, endpoint string) {
+	alarm := `"notices"`
+	if w.crowded[s.prefix] {
+		alarm = strconv.Quote(string(notice.Rollback))
+	}
+	if out, _, _ := clitest.Run(w.T, nil, "status", "-o=json", "--timeout=20s", "--endpoints="+endpoint); strings.Contains(out, alarm) {
+		w.Fatalf("a false alarm:\n%s", out)
+	}
+	if w.crowded[s.prefix] {
+		return
+	}
+	testaid.Eventually(w, "one site within its retention", func() bool {
+		time.Sleep(200 * time.Millisecond) // a listing is expensive
+		snapshots, _, _ := clitest.Run(w.T, nil, "snapshot", "list", w.location(s)+"/daily")
+		sites, _, _ := clitest.Run(w.T, nil, "snapshot", "list", "--recursive", w.location(s))
+		return strings.Count(snapshots, ".db ") <= modelRetention+s.kept && strings.Count(sites, "lineage ") == 1
+	})
+}
