@@ -28,8 +28,9 @@ func (b Baseline) Lacks(revision int64, made time.Time, current int64) bool {
 
 // SnapshotsOfData returns the snapshots whose writes the data of r should have, sorted by revision.
 func (c Catalog) SnapshotsOfData(r Record) []inventory.Snapshot {
+	original := []string{r.Parent, c.Own(c.Of(r.Parent).Writer).Series} // a copy may be from before a restore
 	return slices.DeleteFunc(slices.Clone(c.Inventory.Snapshots), func(s inventory.Snapshot) bool {
-		inherited := r.Began == Copied && s.ID == r.Parent && !s.Time.After(r.Since)
+		inherited := r.Began == Copied && slices.Contains(original, s.ID) && !s.Time.After(r.Since)
 		return s.ID != r.Series && !inherited
 	})
 }

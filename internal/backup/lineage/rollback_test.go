@@ -43,6 +43,7 @@ func TestWhoseWritesAreMissing(t *testing.T) {
 	}{
 		"in place":               {new(story).runs(siteB, dataB, 1).runs(siteA, dataA, 3), Present, 3, notice.Rollback},
 		"a database's new URL":   {new(story).runs(oldDB, dataA, 3).runs(newDB, dataA, 0), Unknown, 3, notice.Rollback},
+		"from before a restore":  {new(story).runs(oldDB, dataA, 3).runs(oldDB, restoredA, 1).runs(newDB, dataA, 0), Unknown, 4, notice.Rollback},
 		"a copy on this machine": {afterA().runs(movedA, dataA, 0), Present, 3, notice.Behind},
 		"a clone":                {afterA().saves(dataB, 1).runs(siteB, dataA, 0).saves(dataA, 1), Absent, 3, notice.Behind},
 		"a drill":                {afterA().runs(siteB, restoredA, 0), Absent, 0, notice.Behind},

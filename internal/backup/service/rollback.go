@@ -217,6 +217,9 @@ func (s *Service) raise(ctx context.Context, later notice.Notice) error {
 
 // holdsSnapshot implements backup.Options.Held.
 func (s *Service) holdsSnapshot(name string) bool {
+	if s.isWritten() && !s.ofSnapshots.done.Load() { // any of them may be a later state
+		return true
+	}
 	found, _ := inventory.ParseName(name)
 	c, own := s.keeper.Catalog()
 	return c.Holds(own.Series, found)

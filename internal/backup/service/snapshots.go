@@ -124,9 +124,6 @@ func (s *Service) retentionHold() string {
 	if s.Protection.MayLack(protection.SnapshotRetention) {
 		return "this server may lack the --snapshot-retention that they were made with"
 	}
-	if s.isWritten() && !s.ofSnapshots.done.Load() {
-		return "they have not been compared with the data yet"
-	}
 	for _, a := range s.server.Newest().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT {
 			return "the alarm CORRUPT is raised: the data of the nodes differs, and you may need an older backup"
