@@ -34,17 +34,23 @@ func (r *Report) adoptWarnings() {
 	}
 }
 
-// judgeExposure warns if one dead disk would lose everything.
+// judgeExposure warns if one dead disk would lose everything, or if a cluster has no backup at all.
 func (r *Report) judgeExposure() {
-	elsewhere := func(b restorable) bool { return !b.BesideData }
-	if len(r.Nodes) != 1 || r.shared() || !r.Serving() || r.reach() == nil || slices.ContainsFunc(r.restorable(), elsewhere) {
+	if r.shared() || !r.Serving() || r.reach() == nil {
 		return
 	}
-	n, next := &r.Nodes[0], "Set --continuous-backup, or --snapshot-schedule and --snapshot-dir, to a bucket or another disk: see docs/backup.md."
-	if n.Backup != nil && !n.Backup.BesideData || n.Continuous != nil && !n.Continuous.BesideData {
-		next = "This clears with the first backup."
+	elsewhere := func(b restorable) bool { return !b.BesideData }
+	mayBackUp := func(n *Node) bool { return n.Backup != nil || n.Continuous != nil || !n.Complete }
+	next := "Set --continuous-backup, or --snapshot-schedule and --snapshot-dir, to a bucket or another disk: see docs/backup.md."
+	switch n := &r.Nodes[0]; {
+	case len(r.Nodes) == 1 && !slices.ContainsFunc(r.restorable(), elsewhere):
+		if n.Backup != nil && !n.Backup.BesideData || n.Continuous != nil && !n.Continuous.BesideData {
+			next = "This clears with the first backup."
+		}
+		r.warn("unprotected", n, "every copy of the data is on one disk.", next)
+	case r.Datastore == Cluster && r.count(mayBackUp) == 0:
+		r.warn("unprotected", nil, "The cluster has no backup, and a wrong deletion reaches every node.", next)
 	}
-	r.warn("unprotected", n, "every copy of the data is on one disk.", next)
 }
 
 func (r *Report) judgeLazySync(n *Node) {

@@ -36,3 +36,23 @@ func TestFailedRead(t *testing.T) {
 		t.Errorf("problems %+v", r.Problems)
 	}
 }
+
+func TestClusterWithoutBackup(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change   func(*Node)
+		warnings int
+	}{
+		"no backup":       {func(*Node) {}, 1},
+		"local snapshots": {func(n *Node) { n.Backup = &Backup{Storage: Storage{BesideData: true}} }, 0},
+		"continuous":      {func(n *Node) { n.Continuous = new(Continuous) }, 0},
+		"unknown":         {func(n *Node) { n.Complete = false }, 0},
+	} {
+		r := soundCluster()
+		r.Via, r.Nodes[0].Protection = r.Nodes[0].ID, new(Protection)
+		tt.change(&r.Nodes[1])
+		r.judgeExposure()
+		if len(r.Warnings) != tt.warnings {
+			t.Errorf("%s: the warnings are %+v", name, r.Warnings)
+		}
+	}
+}

@@ -54,7 +54,7 @@ func TestCopiedAndMovedNode(t *testing.T) {
 		return err
 	})
 	other.serves().put("moved")
-	other.shows("All is well")
+	other.shows("No problem found")
 }
 
 // TestCopiedAndMovedFirstNode: the log of a cluster's first node begins with one member.

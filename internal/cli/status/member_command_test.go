@@ -29,7 +29,7 @@ func startTrio(t *testing.T) *trio {
 	for _, name := range []string{"a", "b", "c"} {
 		c.start(name)
 	}
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node", "leader up 0", "follower up 0", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node", "leader up 0", "follower up 0", clitest.Warned)
 	return c
 }
 
@@ -62,7 +62,7 @@ func TestStatusOfCluster(t *testing.T) {
 	c := startTrio(t)
 	status, list := "status"+c.at("a"), "member list"+c.at("a")
 	page := clitest.Visit(t, c.endpoint("a"))
-	page.Shows(clitest.AllWell, true)
+	page.Shows(clitest.Warned, true)
 	page.Shows("can lose 1 node", true)
 
 	c.nodes["c"].Signal(syscall.SIGSTOP)
@@ -80,7 +80,7 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, "member remove c"+c.at("a"), "retrying", "no majority", "nothing was changed")
 	c.start("b")
 	c.start("c")
-	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node", clitest.Warned)
 
 	c.kill("c")
 	clitest.Settles(t, clitest.ExitFailed, status, "keelson member remove c")
@@ -116,7 +116,7 @@ func TestStatusOfLearner(t *testing.T) {
 	remove := fmt.Sprintf("member remove %x", add())
 	clitest.Settles(t, clitest.ExitFailed, status, "has never started", "can lose 1 node", "keelson "+remove)
 	clitest.Prints(t, clitest.ExitOK, remove+c.at("b"), "removed")
-	clitest.Settles(t, clitest.ExitOK, status, clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, status, clitest.Warned)
 
 	id := add()
 	c.start("d", c.initial+",d=unix://"+c.dir+"/pd", "--initial-cluster-state=existing")
@@ -128,5 +128,5 @@ func TestStatusOfLearner(t *testing.T) {
 		_, err := client.MemberPromote(t.Context(), id)
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotLearner)
 	})
-	clitest.Settles(t, clitest.ExitOK, status, "d follower up", clitest.AllWell)
+	clitest.Settles(t, clitest.ExitOK, status, "d follower up", clitest.Warned)
 }
