@@ -163,7 +163,8 @@ type plainGuard map[string]*location
 
 // refusePlain returns an error if an upload to the location of the flag target must wait. If sure
 // is false, a location has denied the check, as with write-only credentials: repeat it for each upload.
-func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, failed error) {
+// Such uploads need waived, which is --backup-encrypt-to=none.
+func (g plainGuard) refusePlain(ctx context.Context, target string, waived bool) (sure bool, failed error) {
 	sure = true
 	for flag, l := range g {
 		check := l.checkBriefly
@@ -174,13 +175,20 @@ func (g plainGuard) refusePlain(ctx context.Context, target string) (sure bool, 
 		case l.found.Load() == foundEncrypted:
 			return false, fmt.Errorf("%w: set --backup-encrypt-to, or set %s to an empty location to back up unencrypted", continuous.ErrEncrypted, flag)
 		case err == nil, flag != target && l.found.Load() == foundPlain: // an outage of one location must not stop the other
-		case objstore.IsDenied(err):
+		case objstore.IsDenied(err) && waived:
 			sure = false
+		case objstore.IsDenied(err):
+			failed = fmt.Errorf("unencrypted uploads wait, because %s may have encrypted backups: allow listing and reading it, "+
+				"or set --backup-encrypt-to to a key, or to none to back up unencrypted: %w", flag, err)
 		default:
 			failed = fmt.Errorf("unencrypted uploads wait until %s can be checked for encrypted backups: %w", flag, err)
 		}
 	}
 	return sure && failed == nil, failed
+}
+
+func (s *Service) refusePlain(ctx context.Context, target string) (sure bool, err error) {
+	return s.guard.refusePlain(ctx, target, s.Protection != nil && slices.Contains(s.Protection.Waived, protection.Encryption))
 }
 
 // checkPeers refuses unencrypted uploads unless the other servers are known not to encrypt: their

@@ -45,7 +45,7 @@ func TestFailedCheckForEncryption(t *testing.T) {
 		{listing{err: fs.ErrPermission}, snapshotDirFlag, false, continuous.ErrEncrypted},
 	} {
 		l.store = step.answer
-		if sure, err := guard.refusePlain(t.Context(), step.target); sure != step.sure || !errors.Is(err, step.want) {
+		if sure, err := guard.refusePlain(t.Context(), step.target, true); sure != step.sure || !errors.Is(err, step.want) {
 			t.Errorf("step %d: got %t, %v", i, sure, err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestHiddenLocationIsNotPlain(t *testing.T) {
 			t.Fatal(err)
 		}
 		guard := plainGuard{snapshotDirFlag: {store: s3}}
-		if _, err := guard.refusePlain(t.Context(), snapshotDirFlag); (err != nil) != hidden {
+		if _, err := guard.refusePlain(t.Context(), snapshotDirFlag, false); (err != nil) != hidden {
 			t.Errorf("%s: %v", url, err)
 		}
 	}

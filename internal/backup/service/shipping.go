@@ -60,7 +60,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Held:        s.holdsTimeline,
 		WasAway:     s.wasAway,
 		Discarded:   s.discarded,
-		RefusePlain: func(ctx context.Context) (bool, error) { return s.guard.refusePlain(ctx, continuousFlag) },
+		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
 		CheckPeers:  s.checkPeers,
 		KeepAll:     func() bool { return s.Protection.MayLack(protection.ContinuousRetention) },
 		Session:     s.session, Patience: continuous.Patience(s.logStore),

@@ -134,7 +134,7 @@ func (s *Service) retentionHold() string {
 
 // writeSnapshot writes the current keys to a new file. Under a noisy controller, their old versions would be far larger.
 func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
-	if _, err := s.guard.refusePlain(ctx, snapshotDirFlag); err != nil {
+	if _, err := s.refusePlain(ctx, snapshotDirFlag); err != nil {
 		return c, err
 	}
 	if err := s.checkPeers(ctx); err != nil {
