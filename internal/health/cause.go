@@ -27,6 +27,9 @@ const WaitingToJoin = "this node has no data, and is waiting to join"
 // WaitingHeader has the reason in the HTTP responses of a node that waits to join.
 const WaitingHeader = "Keelson-Waiting"
 
+// StartingHeader is WaitingHeader for any other wait at startup.
+const StartingHeader = "Keelson-Starting"
+
 var (
 	errStranger = causeStranger.Errorf("another server answers at its address")
 	errSwapped  = causeSwapped.Errorf("another member of this cluster answers at its address")

@@ -49,7 +49,11 @@ func Run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	root.SetArgs(commandLine(args, root.Flags()))
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	return report(root.ExecuteContext(ctx), root.ErrOrStderr())
+	ran, err := root.ExecuteContextC(ctx)
+	if ran == root && errors.Is(err, config.ErrUsage) && root.Flags().NArg() == 0 { // not a mistyped command
+		serve.NoteBadSettings(ctx, args, environ, err)
+	}
+	return report(err, root.ErrOrStderr())
 }
 
 // report prints the error once and returns the exit code.

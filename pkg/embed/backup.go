@@ -9,7 +9,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -40,11 +43,33 @@ func (s *settings) resolveBackup() (err error) {
 // restoreIfEmpty leaves the decision to a cluster node, which may have to join the others instead.
 func (s *settings) restoreIfEmpty(ctx context.Context) error {
 	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty && drivers.StartsAsNode(dir, &s.data) {
-		s.data.Restore = s.backups.Restore
+		s.data.Restore, s.data.FindBackup = s.backups.Restore, s.backups.FindBackup
 		return nil
 	}
-	_, err := s.backups.Restore(ctx, s.data, false)
-	return err
+	startup.Wait(ctx, "looking for data in "+s.place.String()+", and then in its backup location")
+	return s.awaitBucket(ctx, func() error {
+		_, err := s.backups.Restore(ctx, s.data, false)
+		return err
+	})
+}
+
+// awaitBucket repeats a step of --restore-if-empty while its bucket is unreachable, as at a first boot without the WAN.
+func (s *settings) awaitBucket(ctx context.Context, step func() error) error {
+	var limit jobs.Limiter
+	for pause := firstReopenPause; ; pause = min(2*pause, lastReopenPause) {
+		err := step()
+		if !objstore.IsUnreachable(err) {
+			return err
+		}
+		s.data.ReportWait(ctx, fmt.Errorf("it has no data, and waits for its backup location: %w. "+
+			"Only if this is a new installation, you can start it without --restore-if-empty", err))
+		if limit.Allow("", time.Minute) {
+			s.Logger.WithError(err).Warn("there is no data, and the backup location is unreachable; trying again")
+		}
+		if !jobs.Sleep(ctx, pause) {
+			return ctx.Err()
+		}
+	}
 }
 
 // ship starts the continuous backup of g.

@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -145,15 +146,20 @@ func (s *Server) Close() error {
 // open gets hold of everything that can be missing or taken: certificates,
 // the data, the addresses. resolve has inspected the directory and checked the settings against it.
 func (s *Server) open(ctx context.Context) (err error) {
+	ctx, reason := startup.Track(ctx)
 	if err := s.loadCertificates(ctx); err != nil {
 		return err
 	}
 
 	// Prepare: an empty data directory may get its data from etcd or from a backup.
+	startup.Wait(ctx, "looking for etcd's data, or importing it")
 	if err := s.set.maybeImportEtcd(ctx); err != nil {
 		return durable.Explain(err, s.set.DataDir)
 	}
-	if err := s.set.restoreIfEmpty(ctx); err != nil {
+	stop := s.explainWaits(ctx, health.StartingHeader, reason)
+	err = s.set.restoreIfEmpty(ctx)
+	stop()
+	if err != nil {
 		return err
 	}
 
@@ -161,9 +167,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
 	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u listen.URL) bool { return u.Network() != "unix" })
-	stop := s.explainWaits(ctx)
+	startup.Wait(ctx, "opening "+s.set.place.String())
+	stop = s.explainWaits(ctx, health.WaitingHeader, reason)
 	s.backend, err = openBackend(ctx, s.set)
-	if stop(); err != nil {
+	stop()
+	if err != nil {
 		return durable.Explain(err, s.set.place.Directory())
 	}
 	if err := s.listenAll(ctx); err != nil {
@@ -171,10 +179,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 
 	// Recheck what only the loaded data can tell.
+	startup.Wait(ctx, "loading the data of "+s.set.place.String())
 	if err := s.backend.load(ctx); err != nil {
 		return err
 	}
-	if err := s.set.backups.RefuseEmpty(ctx, s.backend.forBackups()); err != nil {
+	if err := s.set.awaitBucket(ctx, func() error { return s.set.backups.RefuseEmpty(ctx, s.backend.forBackups()) }); err != nil {
 		return err
 	}
 	s.logIfEmpty()

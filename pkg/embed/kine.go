@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -70,6 +71,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
+	startup.Wait(ctx, "taking over kine's data")
 	var s *Server
 	err = takeover.Retry(ctx, log, func() (err error) {
 		if err := checkAddresses(ctx, &cfg); err != nil {
@@ -104,7 +106,12 @@ func (s *settings) withRestore(ctx context.Context) context.Context {
 		if err != nil {
 			return false, err
 		}
-		return backups.Restore(ctx, driver.Config{Logger: s.Logger}, false)
+		var restored bool
+		err = s.awaitBucket(ctx, func() (err error) {
+			restored, err = backups.Restore(ctx, driver.Config{Logger: s.Logger}, false)
+			return err
+		})
+		return restored, err
 	})
 }
 

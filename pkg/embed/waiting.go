@@ -4,29 +4,27 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
-// explainWaits answers HTTP on the client URLs while a node waits to join, so that keelson status can
-// say why. It refuses gRPC connections, which keeps clients on their other endpoints.
-func (s *Server) explainWaits(ctx context.Context) (stop func()) {
-	var reason atomic.Value
+// explainWaits answers HTTP on the client URLs while the server waits, with the reason in header, so that
+// keelson status can say why from any machine. It refuses gRPC connections, which keeps clients on their other endpoints.
+func (s *Server) explainWaits(ctx context.Context, header string, reason func() string) (stop func()) {
+	var opened atomic.Bool
 	var serving sync.WaitGroup
 	var listeners []net.Listener
 	mux := listen.NewMux(s.log, 0, metricsConns)
 	_ = mux.GRPC().Close()
 	server := &http.Server{ReadTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set(health.WaitingHeader, reason.Load().(string))
-		http.Error(w, "this node is waiting to join a cluster", http.StatusServiceUnavailable)
+		w.Header().Set(header, reason())
+		http.Error(w, "this server is waiting to start: keelson status says why", http.StatusServiceUnavailable)
 	})}
-	s.set.data.OnWait = func(why error) {
-		if reason.Swap(strings.ReplaceAll(why.Error(), "\n", "; ")) != nil {
+	s.set.data.OnWait = func(error) {
+		if opened.Swap(true) {
 			return
 		}
 		serving.Go(func() { _ = server.Serve(mux.HTTP()) })

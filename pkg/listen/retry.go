@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/startup"
 )
 
 // Patience is how long a starting server waits for files and addresses that may still
@@ -26,6 +28,7 @@ func retryWhileMissing[T any](ctx context.Context, log *logrus.Entry, fn func() 
 		}
 		if !said {
 			log.WithError(err).Warnf("not available yet: trying again for %v", Patience)
+			startup.Wait(ctx, err.Error())
 			said = true
 		}
 		select {

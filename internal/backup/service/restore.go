@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -93,6 +94,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 
 func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error {
 	began := time.Now()
+	startup.Wait(ctx, "restoring the backup in "+s.stores()[0].String())
 	from, done, err := s.open(ctx, f)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -28,12 +29,22 @@ func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, f
 
 // RunWith is Run with a function that sees the log before the server starts.
 func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry)) error {
+	urls := c.Server.ListenClientURLs
+	if len(urls) == 0 {
+		urls = []string{embed.DefaultClientURL}
+	}
+	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
+	err := run(ctx, c, prepare, note.Started)
+	note.End(err)
+	return err
+}
+
+func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), started func()) error {
 	signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 	logger, reopen, err := c.Log.Open()
 	if err != nil {
 		return err
 	}
-	ctx = cmp.Or(ctx, context.Background())
 	log := logrus.NewEntry(logger)
 	redirectGRPCLog(log)
 	logStart(log, &c.Server)
@@ -78,6 +89,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	if err != nil {
 		return fail(log, err, "keelson could not start")
 	}
+	started()
 	hangups.server.Store(server)
 	notifyReady(ctx, log, server)
 	select {

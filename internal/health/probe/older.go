@@ -173,6 +173,9 @@ func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) (health
 	if why := resp.Header.Get(health.WaitingHeader); why != "" {
 		return nil, fmt.Errorf("%s %w: %s", endpoint, errWaiting, why)
 	}
+	if why := resp.Header.Get(health.StartingHeader); why != "" {
+		return nil, fmt.Errorf("%s %w: %s", endpoint, errStarting, why)
+	}
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	return parser.TextToMetricFamilies(io.LimitReader(resp.Body, maxMetricsBytes))
 }

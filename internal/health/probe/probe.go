@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -27,7 +29,12 @@ var ErrLogin = errors.New("the server requires a login")
 // ErrTimeout means that a server has not answered in time. It may well be healthy.
 var ErrTimeout = errors.New("no answer in time: the link or the login is slow, or the server is paused, overloaded or unreachable")
 
-var errWaiting = errors.New("is waiting to join a cluster")
+// The reasons that a server gives for not answering.
+var (
+	errWaiting  = errors.New("is waiting to join a cluster")
+	errStarting = errors.New("has not started yet")
+	errExited   = errors.New("cannot be reached: its server exited")
+)
 
 // Prober asks the endpoints of Config. It is for one goroutine at a time.
 type Prober struct {
@@ -54,7 +61,7 @@ func (p *Prober) Report(ctx context.Context) (*health.Report, error) {
 	for i, endpoint := range p.Config.Endpoints {
 		asking.Go(func() {
 			r, err := ask(ctx, p.Config, endpoint)
-			answers[i] = answer{endpoint, r, err}
+			answers[i] = answer{endpoint, r, withNote(endpoint, err)}
 		})
 	}
 	asking.Wait()
@@ -72,6 +79,20 @@ func (p *Prober) Report(ctx context.Context) (*health.Report, error) {
 	}
 	r.Judge()
 	return r, err
+}
+
+// withNote replaces the error of an endpoint with its server's own reason, if that server is on this machine.
+func withNote(endpoint string, err error) error {
+	if err == nil || errors.Is(err, ErrLogin) || errors.Is(err, errWaiting) || errors.Is(err, errStarting) {
+		return err
+	}
+	switch note := startup.Read(endpoint); {
+	case note.Waiting != "":
+		return fmt.Errorf("%s %w: %s", endpoint, errStarting, note.Waiting)
+	case note.Failure != "":
+		return fmt.Errorf("%s %w %s ago: %s", endpoint, errExited, units.Span(time.Since(note.Failed)), note.Failure)
+	}
+	return err
 }
 
 // merge returns the best answer, with what the other endpoints add to it.
@@ -97,6 +118,12 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 			r.Problems = append(r.Problems, health.Problem{Code: "no-leader", Text: a.err.Error(), Next: "Start the nodes that are down, or the database."})
 		case errors.Is(a.err, errWaiting):
 			r.Problems = append(r.Problems, health.Problem{Code: "endpoint", Text: a.err.Error(), Next: "Start the other nodes, or fix that cause. The node keeps trying."})
+		case errors.Is(a.err, errStarting):
+			r.Problems = append(r.Problems, health.Problem{Code: "endpoint", Text: a.err.Error(), Next: "If this lasts, fix that cause."})
+		case errors.Is(a.err, errExited):
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "endpoint", Text: a.err.Error(), Next: "Fix that cause, and start the server unless it restarts by itself.",
+			})
 		case errors.Is(a.err, ErrTimeout):
 			r.Problems = append(r.Problems, health.Problem{
 				Code: "endpoint", Text: a.err.Error(),
@@ -156,7 +183,7 @@ func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report,
 	if status.Code(err) == codes.Unavailable {
 		brief, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if _, err := fetchMetrics(brief, c, endpoint); errors.Is(err, errWaiting) {
+		if _, err := fetchMetrics(brief, c, endpoint); errors.Is(err, errWaiting) || errors.Is(err, errStarting) {
 			return nil, err
 		}
 	}

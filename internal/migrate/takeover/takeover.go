@@ -44,6 +44,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
@@ -122,6 +123,7 @@ func Retry(ctx context.Context, log *logrus.Entry, fn func() error) error {
 			return err
 		case err.Error() != logged:
 			logged = err.Error()
+			startup.Wait(ctx, logged)
 			log.WithError(err).Warnf("cannot use the endpoint yet; retrying for up to %v", retryLimit)
 		}
 		select {

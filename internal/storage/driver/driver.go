@@ -18,6 +18,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -92,11 +93,23 @@ type Config struct {
 	// has. With dryRun, it only reports whether a backup has data. A node calls it before it founds a cluster.
 	Restore func(ctx context.Context, cfg Config, dryRun bool) (bool, error)
 
-	// OnWait, if set, is told each time that a starting node cannot join its cluster yet.
+	// FindBackup is set along with Restore, and returns the time of the backup that Restore would write. If exists
+	// comes with an error, the location has a backup that this server may not restore, although another node may.
+	FindBackup func(ctx context.Context) (written time.Time, exists bool, err error)
+
+	// OnWait, if set, is told each time that a starting server cannot join its cluster or reach its backup yet.
 	OnWait func(why error)
 
 	// LazySync is --lazy-sync. Only a data directory supports it, and its log is then a LazyLog.
 	LazySync time.Duration
+}
+
+// ReportWait tells keelson status why the start of ctx cannot continue yet.
+func (c *Config) ReportWait(ctx context.Context, why error) {
+	startup.Wait(ctx, why.Error())
+	if c.OnWait != nil {
+		c.OnWait(why)
+	}
 }
 
 // Backend is a location that a server has opened.
@@ -206,3 +219,6 @@ const ErrNamesSetting advice.Code = "names-setting"
 
 // ErrUnavailable marks the errors of a database that has not answered in time. A later call may succeed.
 var ErrUnavailable = errors.New("the database is not available")
+
+// ErrIdle marks the error of a source whose data cannot be read, but is known to have no running server.
+var ErrIdle = errors.New("no server uses the data")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
 	"strings"
 	"syscall"
 
@@ -54,6 +55,14 @@ func isDenied(err error) bool { return response(err).Code == "AccessDenied" }
 
 // IsDenied reports whether err says that a file system or a bucket does not permit the call.
 func IsDenied(err error) bool { return isDenied(err) || errors.Is(err, fs.ErrPermission) }
+
+// IsUnreachable reports whether err says that a call has not reached a working bucket, as before a machine has
+// its uplink, is past a captive portal, or has set its clock.
+func IsUnreachable(err error) bool {
+	_, failed := errors.AsType[*url.Error](err)
+	return failed || IsThrottled(err) || Status(err) >= http.StatusInternalServerError ||
+		errors.Is(err, errNoListing) || response(err).Code == "RequestTimeTooSkewed"
+}
 
 // IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.
 func IsFull(err error) bool {

@@ -1,0 +1,132 @@
+package startup
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/endpoint"
+)
+
+// serviceUser runs the packaged service.
+const serviceUser = "keelson"
+
+// prefix begins the paths of a user's notes.
+func prefix(uid int) string {
+	dir := "/dev/shm" // unlike /tmp, the service shares it with commands
+	if _, err := os.Stat(dir); err != nil {
+		dir = os.TempDir()
+	}
+	return filepath.Join(dir, fmt.Sprintf(".keelson-startup-%d-", uid))
+}
+
+func pathOf(uid int, u endpoint.URL) string {
+	address, _ := filepath.Abs(u.Address)
+	if u.Network() == "tcp" {
+		host, port, _ := net.SplitHostPort(u.Address)
+		if u.Wildcard() {
+			host = ""
+		} else if host == "localhost" {
+			host = "127.0.0.1"
+		}
+		namespace, _ := os.Readlink("/proc/self/ns/net") // only Linux has several
+		address = namespace + net.JoinHostPort(host, port)
+	}
+	return fmt.Sprintf("%s%.12x", prefix(uid), sha256.Sum256([]byte(address)))
+}
+
+// open returns nil unless path is a file of this user: anyone can write to its directory.
+func open(path string, flags, uid int) (_ *os.File, written time.Time) {
+	f, err := os.OpenFile(path, flags|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return nil, written
+	}
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) == uid && stat.Nlink == 1 {
+			return f, info.ModTime()
+		}
+	}
+	_ = f.Close()
+	return nil, written
+}
+
+// claim returns the locked note for url, or nil.
+func claim(url string) *os.File {
+	u, err := endpoint.ParseURL(strings.TrimSpace(url))
+	if err != nil || strings.HasSuffix(u.Address, ":0") {
+		return nil
+	}
+	for range 3 { // a reader holds the lock for a moment
+		f, _ := open(pathOf(os.Geteuid(), u), os.O_RDWR|os.O_CREATE, os.Geteuid())
+		if f == nil || syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil {
+			return f
+		}
+		_ = f.Close()
+		time.Sleep(5 * time.Millisecond)
+	}
+	return nil
+}
+
+func isLocked(f *os.File) bool {
+	return syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
+}
+
+// newest returns the note for url that was written last, or nil. Notes advise commands, so only
+// those of this user and of the service count.
+func newest(url string) *os.File {
+	users := []int{os.Geteuid()}
+	if service, err := user.Lookup(serviceUser); err == nil {
+		uid, _ := strconv.Atoi(service.Uid) // always a number on Unix
+		users = append(users, uid)
+	}
+	var found *os.File
+	var last time.Time
+	for _, u := range listenersFor(url) {
+		for _, uid := range users {
+			f, written := open(pathOf(uid, u), os.O_RDONLY, uid)
+			if written.After(last) {
+				found, f, last = f, found, written
+			}
+			_ = f.Close() // may be nil
+		}
+	}
+	return found
+}
+
+// listenersFor returns the URLs at which a server on this machine would get the calls to url.
+func listenersFor(url string) []endpoint.URL {
+	u, err := endpoint.ParseURL(url)
+	if err != nil {
+		u, err = endpoint.ParseURL("http://" + url) // clients may omit the scheme
+	}
+	if err != nil {
+		return nil
+	}
+	own, _ := net.InterfaceAddrs()
+	local := u.Loopback() || slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), u.Host()+"/") })
+	if u.Network() == "unix" || !local {
+		return []endpoint.URL{u}
+	}
+	_, port, _ := net.SplitHostPort(u.Address)
+	return []endpoint.URL{u, {Scheme: u.Scheme, Address: ":" + port}}
+}
+
+// removeExpired keeps the notes of servers with ever new addresses from piling up.
+func removeExpired() {
+	paths, _ := filepath.Glob(prefix(os.Geteuid()) + "*")
+	for _, path := range paths {
+		f, written := open(path, os.O_RDONLY, os.Geteuid())
+		if f != nil && time.Since(written) > failureTime && !isLocked(f) {
+			_ = os.Remove(path)
+		}
+		_ = f.Close() // may be nil
+	}
+}
