@@ -130,8 +130,8 @@ func (j *Job) CheckUnused(ctx context.Context, log *logrus.Entry) error {
 	if err != nil || j.To.Directory() != "" {
 		return err
 	}
-	old, err := j.oldState(ctx, log)
-	if old.InUse {
+	old, err := j.sharedState(ctx, log)
+	if old.InUse || errors.Is(err, datalog.ErrInUse) {
 		return fmt.Errorf("%w, or crashed less than %v ago", datalog.ErrInUse, sharedlog.ReaderTerm)
 	}
 	return err
@@ -153,7 +153,10 @@ func (j *Job) ExposesKeys(ctx context.Context, log *logrus.Entry) (bool, error) 
 	if !j.Replace || !j.WithoutAuth || j.To.Directory() != "" {
 		return false, nil
 	}
-	old, err := j.oldState(ctx, log)
+	old, err := j.sharedState(ctx, log)
+	if errors.Is(err, datalog.ErrInUse) { // the unreadable data may have users
+		return true, nil
+	}
 	return old.InUse && old.Auth.Enabled(), err
 }
 
@@ -164,17 +167,29 @@ func (j *Job) LoneTenant(ctx context.Context, backup snapshot.State, log *logrus
 	if backup.Auth.Revision() != 1 || len(roles) != 1 {
 		return "", nil
 	}
-	old, err := j.oldState(ctx, log)
+	old, _ := j.oldState(ctx, log) // replaced data is often missing or damaged
 	if slices.ContainsFunc(old.Auth.Roles(), func(role string) bool { return role != roles[0] }) {
-		return roles[0], err
+		return roles[0], nil
 	}
-	return "", err
+	return "", ctx.Err()
 }
 
 func (j *Job) oldState(ctx context.Context, log *logrus.Entry) (snapshot.State, error) {
 	old, err := j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, log)
 	if err != nil {
-		return snapshot.State{InUse: errors.Is(err, datalog.ErrInUse)}, nil // replaced data is often missing or damaged
+		return snapshot.State{}, err
 	}
 	return old.State(), old.Close()
+}
+
+// sharedState is oldState for a shared database. Missing or damaged data is no error if it is known to have no server.
+func (j *Job) sharedState(ctx context.Context, log *logrus.Entry) (snapshot.State, error) {
+	old, err := j.oldState(ctx, log)
+	if err == nil || errors.Is(err, driver.ErrIdle) {
+		return old, nil
+	}
+	if empty, failed := j.To.Target(new(j.Config), false); failed == nil && empty.Check(ctx) == nil {
+		return old, nil
+	}
+	return old, fmt.Errorf("cannot check whether servers use the database: %w. Try again, or restore into an empty database", err)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -44,7 +45,7 @@ func NewSource(ctx context.Context, r *ReadOnly, logger *logrus.Entry) (snapshot
 	used := r.Reads.InUse(ctx)
 	src, err := datalog.NewSource(ctx, r, logger)
 	if !used {
-		return src, err
+		return src, advice.Tag(err, driver.ErrIdle)
 	} else if err != nil { // a restore must know this of damaged data, too
 		return nil, advice.Tag(err, datalog.ErrInUse)
 	}
