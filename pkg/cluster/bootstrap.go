@@ -1,12 +1,19 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -26,34 +33,102 @@ func (n *Node) resume(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// bootstrap derives the IDs of a new cluster from its list of nodes.
-//
-// This node must be new, as far as the running nodes know: a node that has lost its data must not
-// vote with its old ID, nor found a second cluster. The members of a restored or grown cluster have
-// other IDs than the flags yield, but the same URLs.
-func (n *Node) bootstrap(ctx context.Context) error {
+// deriveIDs derives the IDs of a new cluster from its list of nodes.
+func (n *Node) deriveIDs() {
 	n.id.Cluster, n.first = raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
 	for _, m := range n.first {
 		if m.Name == n.self.Name {
 			n.id.Node = m.ID
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, unusedTimeout)
-	defer cancel()
-	lists := crawl(memberAddresses(without(n.first, n.id.Node)), byAddress, func(address string) ([]raftlog.Member, []string) {
-		_, members, _ := raftlog.AskCluster(asking, address, n.credentials(), false) // in a new cluster it may not be up yet
-		return members, nil
-	})
-	for _, m := range slices.Concat(lists...) {
-		if (m.ID == n.id.Node || n.isSelf(m)) && hasBeenUp(m) {
+}
+
+// bootstrap makes this node one of the first members of --initial-cluster. It must be new: a node that has
+// lost its data must not vote with its old ID, nor found a second cluster. The listeners are open.
+func (n *Node) bootstrap(ctx context.Context) error {
+	n.deriveIDs()
+	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, Founding: true}}
+	defer n.serveNewcomer(c)() // or nodes that start together would wait for each other's answers
+	if len(n.first) == 1 {
+		return n.bootstrapAlone(ctx, c)
+	}
+	var patience time.Duration
+	return n.retry(ctx, func() error {
+		patience = min(patience+unusedTimeout, maxPatience)
+		switch found, at := judgeListed(n.askListed(ctx, patience), raftlog.Member{ID: n.id.Node, PeerURLs: n.self.PeerURLs}); found {
+		case listedUsed:
 			return n.errUsed(ctx)
+		case listedSilent:
+			return fmt.Errorf("%s accepts connections but does not answer, and may know this node as a member: "+
+				"if that lasts, restart or stop the process there", at)
+		case listedRunning:
+			return nil
+		}
+		// These nodes cannot agree on a founder.
+		if err := n.refuseEmpty(ctx, "this node is empty, the backup has data, and no other node of --initial-cluster answers with data. "+
+			"If they have their data, start them. If all have lost it, replace --initial-cluster with --join and --cluster-size on every node, "+
+			"and one of them restores the backup"); err != nil {
+			return err
+		}
+		return n.checkWitnessUnused(ctx)
+	})
+}
+
+// askListed asks the other nodes of --initial-cluster for their members.
+func (n *Node) askListed(ctx context.Context, patience time.Duration) []listedAnswer {
+	return crawl(memberAddresses(without(n.first, n.id.Node)), byAddress, func(address string) (listedAnswer, []string) {
+		asking, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		_, members, err := raftlog.AskCluster(asking, address, n.credentials(), false)
+		overdue := err != nil && asking.Err() != nil || status.Code(err) == codes.DeadlineExceeded
+		return listedAnswer{address: address, members: members, silent: overdue && accepts(ctx, address)}, nil
+	})
+}
+
+// bootstrapAlone is bootstrap for a list of one, which may be older than the cluster's growth, as under kubeadm.
+// The node has nobody to ask, so it listens for a call.
+func (n *Node) bootstrapAlone(ctx context.Context, c *newcomer) error {
+	if hasData, err := n.hasData(ctx); hasData || err != nil {
+		return err
+	}
+	n.awaitCall(ctx, c)
+	return n.retry(ctx, func() (err error) {
+		if len(c.knownCallers()) == 0 {
+			err = n.foundFirst(ctx, c)
+		}
+		if callers := c.knownCallers(); len(callers) > 0 { // also during a long restore
+			return n.giveWay("this node has been up before: the node at " + callers[0] + " takes this node for a member of its cluster")
+		}
+		return err
+	})
+}
+
+// awaitCall gives a running cluster the time to call an empty node whose settings name no other.
+func (n *Node) awaitCall(ctx context.Context, c *newcomer) {
+	urls := slices.Concat(n.self.PeerURLs, urlStrings(n.set.listen))
+	startup.Wait(ctx, "it has no data, and listens for a cluster that counts it as a member")
+	pause := pauseForCall(urls, n.set.automatic || n.cfg.Restore != nil || slices.ContainsFunc(urls, isAnnounced))
+	// Counting the polls keeps a stall of this process from using up the pause.
+	const poll = joinPause / 10
+	for range pause / poll {
+		if len(c.knownCallers()) > 0 || !jobs.Sleep(ctx, poll) {
+			return
 		}
 	}
-	if len(n.first) > 1 && len(slices.Concat(lists...)) == 0 { // these nodes cannot agree on a founder
-		return n.refuseEmpty(ctx, "this node is empty, the backup has data, and no other node of --initial-cluster answers. If they have their data, start them. "+
-			"If all have lost it, replace --initial-cluster with --join and --cluster-size on every node, and one of them restores the backup")
+}
+
+// foundFirst founds a cluster on an empty node whose settings name no other, and which no member has called.
+func (n *Node) foundFirst(ctx context.Context, c *newcomer) error {
+	if err := cmp.Or(ctx.Err(), n.checkWitnessUnused(ctx)); err != nil {
+		return err
 	}
-	return nil
+	if other := c.callerWithBackup(); other != "" {
+		if lost, err := n.lostData(ctx); !lost {
+			return cmp.Or(err, fmt.Errorf("this node has no backup, but %s has one: set --join and --cluster-size on every node, "+
+				"and that node restores it", other))
+		}
+	}
+	return n.found(ctx)
 }
 
 // errUsed: the member has been up before. Without its data it could break promises that
@@ -140,10 +215,10 @@ func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, 
 	return cluster, members, nil
 }
 
-// checkWitnessUnused returns why a node must not found a cluster of one yet. If it is empty, records
+// checkWitnessUnused returns why a node must not found a cluster yet. If it is empty, records
 // at --witness show that it has lost its data, even while its peer is down.
 func (n *Node) checkWitnessUnused(ctx context.Context) error {
-	if len(n.set.members) != 1 || !n.set.namesWitness() {
+	if !n.set.namesWitness() {
 		return nil
 	}
 	if hasData, err := n.hasData(ctx); hasData || err != nil {
@@ -151,7 +226,7 @@ func (n *Node) checkWitnessUnused(ctx context.Context) error {
 	}
 	switch used, err := n.witnessUsed(ctx); {
 	case err != nil:
-		return fmt.Errorf("this node is empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
+		return fmt.Errorf("this node is empty, and %w", err)
 	case used:
 		return fmt.Errorf("this node is empty, but --witness %s has the records of a cluster: check --data-dir, and that its disk is mounted. "+
 			"If the data is lost, start the other node, and name it in this node's --join; if both have lost it, run keelson restore here. To create a new cluster, set --witness to an empty location", n.set.Witness)
@@ -159,19 +234,12 @@ func (n *Node) checkWitnessUnused(ctx context.Context) error {
 	return nil
 }
 
-// checkNotAllWiped is checkWitnessUnused for nodes with --cluster-size. They have all answered, which
-// is enough to found a cluster if the witness cannot be read.
+// checkNotAllWiped is checkWitnessUnused for nodes with --cluster-size, which have all answered, and have no backup.
 func (n *Node) checkNotAllWiped(ctx context.Context) error {
 	switch used, err := n.witnessUsed(ctx); {
-	case errors.Is(err, witnessbucket.ErrHidden):
-		return fmt.Errorf("all nodes are empty, and cannot check whether --witness belongs to an existing cluster: %w", err)
 	case err != nil:
-		n.log.WithError(err).Warn("all nodes are empty, and --witness cannot be checked for an existing cluster, so a new one may be created. " +
-			"If you expected data, stop all nodes, and check --data-dir and that the disks are mounted")
+		return fmt.Errorf("all nodes are empty, and %w", err)
 	case used:
-		if lost, err := n.lostData(ctx); lost || err != nil {
-			return err
-		}
 		return fmt.Errorf("all nodes are empty, but --witness %s has the records of a cluster: check --data-dir, and that the disks are mounted. "+
 			"If the data is lost, restore a backup on one node. To create an empty cluster, set --witness to an empty location on all nodes", n.set.Witness)
 	}
@@ -181,10 +249,16 @@ func (n *Node) checkNotAllWiped(ctx context.Context) error {
 // witnessUsed reports whether --witness has the records of a cluster.
 func (n *Node) witnessUsed(ctx context.Context) (bool, error) {
 	slow := time.AfterFunc(waiting.Patience, func() {
+		startup.Wait(ctx, "--witness "+n.set.Witness+" does not answer, and may belong to an existing cluster")
 		n.log.WithField("witness", n.set.Witness).Warn("waiting for the witness, to check it for an existing cluster")
 	})
 	defer slow.Stop()
 	ctx, cancel := context.WithTimeout(ctx, witnessCallTimeout)
 	defer cancel()
-	return witnessbucket.Open(n.set.Witness, n.set.s3).HasRecords(ctx)
+	used, err := witnessbucket.Open(n.set.Witness, n.set.s3).HasRecords(ctx)
+	if err != nil {
+		return false, fmt.Errorf("cannot check whether --witness belongs to an existing cluster: %w. "+
+			"Make it available, or, only for a new cluster, start without --witness and add it later", err)
+	}
+	return used, nil
 }

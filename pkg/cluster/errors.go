@@ -14,6 +14,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
+// errFinal marks an error that refuses the start, although the settings are valid.
+var errFinal = errors.New("waiting does not help")
+
 // memberStatuses maps the errors of package raftlog that a change of members or
 // of the leader ends with to etcd's statuses, whose texts clients compare. The
 // first that errors.Is finds counts.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -19,6 +20,8 @@ type formation struct {
 	size    int      // --cluster-size; 0 if the node must not found a cluster
 
 	witnessUnread bool  // there is a witness, which has not been checked just before this survey
+	backupUnread  bool  // there is a backup location, which has not been read lately
+	backupErr     error // why this node cannot restore from it
 	restores      bool  // it has --restore-if-empty, so its operator may expect a separate copy of the data
 	overdue       bool  // the other nodes have had time to load their certificates
 	walDir        error // why --wal-dir cannot take a new Raft log
@@ -29,6 +32,7 @@ type step int
 
 const (
 	stepReadWitness step = iota + 1 // and then survey and decide again
+	stepReadBackup                  // likewise
 	stepFound                       // create a cluster of one, which the others join
 	stepAskLeader                   // to be added as a learner
 	stepTakeSeat                    // the cluster has added this node, and needs its vote to elect a leader
@@ -42,7 +46,7 @@ type plan struct {
 	members []raftlog.Member // of stepTakeSeat
 }
 
-// decide returns the next step. A driver.ErrConfig refuses the start; any other error says what to wait for.
+// decide returns the next step. A driver.ErrConfig or errFinal refuses the start; any other error says what to wait for.
 func (f formation) decide(s *survey) (plan, error) {
 	switch {
 	case len(s.members) > 0:
@@ -50,6 +54,8 @@ func (f formation) decide(s *survey) (plan, error) {
 	case f.self.Founding: // it surveys only because a cluster has called it
 		const why = "a cluster counts this node as a member, but does not answer: to create a new cluster here, stop the old nodes"
 		return plan{}, errors.Join(errors.New(why), s.err())
+	case f.backupUnread && s.needsBackups(f.size):
+		return plan{step: stepReadBackup}, nil
 	case f.size > 0 && f.witnessUnread && s.allEmpty(f.size):
 		return plan{step: stepReadWitness}, nil
 	case f.size > 0:
@@ -59,6 +65,8 @@ func (f formation) decide(s *survey) (plan, error) {
 		return plan{step: stepFound}, nil
 	case f.overdue && s.allRefuse(f.targets):
 		return plan{}, fmt.Errorf("%w: --join: %w", driver.ErrConfig, s.err())
+	case f.self.Backup == backupUnknown && f.backupErr != nil: // the founder waits for it
+		return plan{}, errors.New(f.backupErr.Error())
 	case len(s.failures) > 0:
 		return plan{}, fmt.Errorf("no member of a cluster answers at --join: %w", s.err())
 	}
@@ -146,15 +154,42 @@ func (f formation) mayFound(s *survey) error {
 	if len(withData) > 1 {
 		return fmt.Errorf("the nodes %v each have data, and a cluster can start from only one: move the data directories of the others aside", withData)
 	}
-	if first := append(withData, s.waiting...)[0]; first.Process != f.self.Process {
-		return fmt.Errorf("%s is to create the cluster: if it does not, see its log", first)
+	best := slices.MaxFunc(s.waiting, byBackup) // of equals, the first
+	first := best
+	if len(withData) > 0 {
+		first = withData[0]
+	} else if slices.ContainsFunc(s.waiting, func(p profile) bool { return p.Backup == backupUntold }) {
+		first = s.waiting[0] // all nodes must rank each other alike
 	}
-	return nil
+	switch other := first.Process != f.self.Process; {
+	case other && !first.HasData && first.Backup == backupUnknown:
+		return fmt.Errorf("%s may have the newest backup, but has not read it yet: if that lasts, run keelson status there", first)
+	case other && !first.HasData && first.Backup == backupBarred:
+		return fmt.Errorf("%s has a backup that it does not restore by itself: give it --cluster-size, and run keelson status there", first)
+	case other:
+		return fmt.Errorf("%s is to create the cluster: if it does not, see its log", first)
+	case first.HasData:
+		return nil
+	case first.Backup == backupNone && best.Backup > backupNone:
+		return fmt.Errorf("this node has no backup, but %s may have one: upgrade all nodes, or run keelson restore there", best)
+	}
+	return f.backupErr
 }
 
-// allEmpty reports whether size nodes have answered, and none has data.
+func byBackup(a, b profile) int {
+	return cmp.Or(cmp.Compare(a.Backup, b.Backup), cmp.Compare(a.BackupTime, b.BackupTime))
+}
+
+// needsBackups reports whether backups may choose the founder. Otherwise a slow location must not delay a node.
+func (s *survey) needsBackups(size int) bool {
+	alone := len(s.waiting) == 0 || len(s.waiting) == 1 && size > 1
+	return !alone && !slices.ContainsFunc(s.waiting, func(p profile) bool { return p.HasData })
+}
+
+// allEmpty reports whether size nodes have answered, and none has data or a backup.
 func (s *survey) allEmpty(size int) bool {
-	return len(s.failures) == 0 && len(s.waiting) >= size && !slices.ContainsFunc(s.waiting, func(p profile) bool { return p.HasData })
+	has := func(p profile) bool { return p.HasData || p.Backup > backupNone }
+	return len(s.failures) == 0 && len(s.waiting) >= size && !slices.ContainsFunc(s.waiting, has)
 }
 
 // founder returns an error that names the node that is founding the cluster, if there is one.
@@ -170,6 +205,58 @@ func (s *survey) founder() error {
 // allRefuse reports whether the TLS handshake has failed with each of targets.
 func (s *survey) allRefuse(targets []string) bool {
 	return !slices.ContainsFunc(targets, func(target string) bool { return !errors.Is(s.failures[target], listen.ErrHandshake) })
+}
+
+// pauseForCall is how long an empty first node with these peer URLs listens before it founds a cluster.
+// Test servers start on loopback, and must not wait without a sign that they may have been a member.
+func pauseForCall(urls []string, maybeMember bool) time.Duration {
+	switch {
+	case slices.ContainsFunc(urls, func(url string) bool { return !isLoopback(url) }):
+		return firstNodePause * 3 / 2 // a member's attempt to reach a machine that was off must time out first
+	case maybeMember:
+		return firstNodePause
+	}
+	return 0
+}
+
+// listedAnswer is what another node of --initial-cluster says to one that starts without a Raft log.
+type listedAnswer struct {
+	address string
+	members []raftlog.Member // none if it is down or has no cluster yet
+	silent  bool             // it accepts connections, but has not answered in time
+}
+
+// listedFinding is what such answers show. A higher one overrides a lower one.
+type listedFinding int
+
+const (
+	listedNothing listedFinding = iota // only a backup or a witness can tell whether the cluster is new
+	listedRunning                      // the cluster has started, and this node has not
+	listedSilent                       // the node must wait
+	listedUsed                         // the node has lost its data
+)
+
+// judgeListed returns the highest finding, and the address that has led to it. The members of a restored
+// or grown cluster have other IDs than the flags yield, but the same URLs.
+func judgeListed(answers []listedAnswer, self raftlog.Member) (highest listedFinding, address string) {
+	wasSelf := func(m raftlog.Member) bool {
+		return hasBeenUp(m) && (m.ID == self.ID || overlap(m.PeerURLs, self.PeerURLs))
+	}
+	for _, a := range answers {
+		found := listedNothing
+		switch {
+		case slices.ContainsFunc(a.members, wasSelf):
+			found = listedUsed
+		case a.silent:
+			found = listedSilent
+		case slices.ContainsFunc(a.members, hasBeenUp):
+			found = listedRunning
+		}
+		if found > highest {
+			highest, address = found, a.address
+		}
+	}
+	return highest, address
 }
 
 func errOwnData(dir string) error {

@@ -24,20 +24,27 @@ func voters(ids ...uint64) (all []raftlog.Member) {
 
 func outcome(p plan, err error) string {
 	switch {
-	case errors.Is(err, driver.ErrConfig):
+	case errors.Is(err, driver.ErrConfig), errors.Is(err, errFinal):
 		return "refuse"
 	case err != nil:
 		return "wait"
 	}
 	return map[step]string{
-		stepReadWitness: "read witness", stepFound: "found", stepAskLeader: "ask " + p.leader.Name, stepTakeSeat: fmt.Sprint("be ", p.id.Node),
+		stepReadWitness: "read witness", stepReadBackup: "read backup",
+		stepFound: "found", stepAskLeader: "ask " + p.leader.Name, stepTakeSeat: fmt.Sprint("be ", p.id.Node),
 	}[p.step]
 }
 
 func TestFormation(t *testing.T) {
 	type nodes = []profile
 	type down = map[string]error
-	empty := func(id uint64) profile { return profile{Process: fmt.Sprint(id), PeerURLs: voters(id)[0].PeerURLs} }
+	empty := func(id uint64) profile {
+		return profile{Process: fmt.Sprint(id), PeerURLs: voters(id)[0].PeerURLs, Backup: backupNone}
+	}
+	with := func(p profile, state backupState, at int64) profile {
+		p.Backup, p.BackupTime = state, at
+		return p
+	}
 	data := func(p profile) profile { p.HasData = true; return p }
 	founding := func(p profile) profile { p.Founding = true; return p }
 	member := func(id, history, leader uint64, members ...raftlog.Member) profile {
@@ -46,6 +53,8 @@ func TestFormation(t *testing.T) {
 	a, b, c, pair := empty(1), empty(2), empty(3), voters(2, 3)
 	led, added := member(2, 1, 3, pair...), raftlog.Member{ID: 9, PeerURLs: a.PeerURLs}
 	silent, badTLS := errors.New("no answer"), listen.ErrHandshake
+	older, newer, released := with(a, backupFound, 1), with(b, backupFound, 2), with(c, backupUntold, 0)
+	unknown, barred := with(a, backupUnknown, 0), with(a, backupBarred, 0)
 	var reasons strings.Builder
 	for _, tt := range []struct {
 		name  string
@@ -66,6 +75,24 @@ func TestFormation(t *testing.T) {
 		{"another has data", formation{self: a, size: 2}, nodes{a, data(b)}, nil, "wait"},
 		{"two have data", formation{self: data(a), size: 2}, nodes{data(a), data(b)}, nil, "wait"},
 		{"empty beside a witness", formation{self: a, size: 2, witnessUnread: true}, nodes{a, b}, nil, "read witness"},
+		{"backup unread", formation{self: unknown, size: 2, backupUnread: true}, nodes{unknown, b}, nil, "read backup"},
+		{"backup unread, size 1", formation{self: unknown, size: 1, backupUnread: true}, nodes{unknown}, nil, "read backup"},
+		{"backup unread, no size", formation{self: unknown, backupUnread: true}, nodes{founding(b)}, nil, "read backup"},
+		{"backup unread, alone", formation{self: unknown, size: 2, backupUnread: true}, nodes{unknown}, nil, "wait"},
+		{"backup unread, a cluster", formation{self: unknown, size: 2, backupUnread: true}, nodes{unknown, b, led}, nil, "ask n3"},
+		{"data outranks backups", formation{self: data(c), size: 3, backupUnread: true}, nodes{unknown, newer, data(c)}, nil, "found"},
+		{"another has a backup", formation{self: a, size: 2}, nodes{a, newer}, nil, "wait"},
+		{"another has a newer backup", formation{self: older, size: 2}, nodes{older, newer}, nil, "wait"},
+		{"the newest backup", formation{self: newer, size: 2, witnessUnread: true}, nodes{older, newer}, nil, "found"},
+		{"another cannot read its backup", formation{self: newer, size: 2}, nodes{unknown, newer}, nil, "wait"},
+		{"unreachable backup", formation{self: unknown, size: 2, backupErr: silent}, nodes{unknown, b}, nil, "wait"},
+		{"unreadable backup, no size", formation{self: unknown, backupErr: errFinal}, nodes{b}, nil, "wait"},
+		{"only a foreign backup", formation{self: barred, size: 2, backupErr: errFinal}, nodes{barred, b}, nil, "refuse"},
+		{"another has a foreign backup", formation{self: b, size: 2}, nodes{barred, b}, nil, "wait"},
+		{"own outranks foreign", formation{self: newer, size: 2}, nodes{barred, newer}, nil, "found"},
+		{"mixed releases, new", formation{self: a, size: 2}, nodes{a, released}, nil, "found"},
+		{"mixed releases, not first", formation{self: newer, size: 3}, nodes{a, newer, released}, nil, "wait"},
+		{"mixed releases, no backup", formation{self: a, size: 3}, nodes{a, newer, released}, nil, "wait"},
 		{"a cluster exists", formation{self: a, size: 1}, nodes{a, led}, nil, "ask n3"},
 		{"a drill beside a whole cluster", formation{self: a, size: 2, restores: true}, nodes{a, led, member(3, 1, 3, pair...)}, nil, "wait"},
 		{"a replacement at a new address", formation{self: a, size: 2, restores: true}, nodes{a, led, led}, nil, "ask n3"},
@@ -96,6 +123,52 @@ func TestFormation(t *testing.T) {
 		}
 	}
 	testaid.Transcript(t, reasons.String())
+}
+
+func TestJudgeListed(t *testing.T) {
+	self := raftlog.Member{ID: 1, PeerURLs: voters(1)[0].PeerURLs}
+	restored, moved := voters(1), voters(9)
+	restored[0].ID, moved[0].ID = 9, 1
+	for name, tt := range map[string]struct {
+		answers []listedAnswer
+		want    listedFinding
+	}{
+		"all are down":      {[]listedAnswer{{}, {}}, listedNothing},
+		"another is new":    {[]listedAnswer{{members: []raftlog.Member{self, {ID: 2}}}}, listedNothing},
+		"the last to start": {[]listedAnswer{{members: append(voters(2, 3), self)}, {}}, listedRunning},
+		"one is silent":     {[]listedAnswer{{silent: true}, {members: voters(2)}}, listedSilent},
+		"known by its URL":  {[]listedAnswer{{silent: true}, {members: restored}}, listedUsed},
+		"known by its ID":   {[]listedAnswer{{members: moved}}, listedUsed},
+	} {
+		if got, _ := judgeListed(tt.answers, self); got != tt.want {
+			t.Errorf("%s: got %d, want %d", name, got, tt.want)
+		}
+	}
+}
+
+func TestPauseForCall(t *testing.T) {
+	for url, pauses := range map[string]bool{
+		"http://localhost:0": false, "http://127.0.0.1:2380": false, "unix:///p": false,
+		"https://10.0.0.1:2380": true, "http://0.0.0.0:2380": true, "https://cp1:2380": true,
+	} {
+		urls := []string{"http://localhost:2380", url}
+		if got := pauseForCall(urls, false); (got > 0) != pauses || pauseForCall(urls, true) == 0 {
+			t.Errorf("%s: %v", url, got)
+		}
+	}
+}
+
+// A survey is out of date once one of its nodes has called with another rank.
+func TestNoClaimAfterChangeOfRank(t *testing.T) {
+	before := profile{Process: "b", PeerURLs: voters(2)[0].PeerURLs, Backup: backupNone}
+	a, b, after := new(newcomer), &newcomer{self: before}, before
+	s := newSurvey([]description{{address: "n2:1", nodes: []profile{before}}})
+	after.Backup = backupFound
+	_, err := a.describe(t.Context(), b.update(after))
+	testaid.Must(t, err)
+	if a.claim(s) == nil {
+		t.Error("both nodes may found a cluster")
+	}
 }
 
 func TestObjectionToForce(t *testing.T) {

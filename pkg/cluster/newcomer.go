@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -37,13 +36,16 @@ var firstNodePause = callersTime
 // under the same lock under which claim decides. So either the caller sees Founding, or the callee
 // has to survey that same process first, and both then rank each other alike. Nothing is stored: a
 // founder that dies before it has written its identity has served nobody, and one that dies later
-// comes back as a member.
+// comes back as a member. A node whose rank changes counts as a new process.
 type newcomer struct {
-	self profile // read-only
+	backupRead time.Time // belongs to form
 
-	mu       sync.Mutex
-	callers  map[string]lastCall // mu; by address
-	founding bool                // mu
+	mu           sync.Mutex
+	self         profile             // mu
+	withBackup   string              // mu; the last newcomer that has called with a backup
+	withBackupAt time.Time           // mu
+	callers      map[string]lastCall // mu; by address
+	founding     bool                // mu
 }
 
 // lastCall is the newest call from an address.
@@ -53,22 +55,37 @@ type lastCall struct {
 }
 
 func (c *newcomer) describe(_ context.Context, caller profile) (profile, error) {
-	if c.self.Founding { // it waits for no other newcomer
-		return c.self, nil
+	c.mu.Lock()
+	self := c.self
+	if caller.Backup == backupBarred || caller.Backup == backupFound {
+		c.withBackup, c.withBackupAt = caller.String(), time.Now()
+	}
+	c.mu.Unlock()
+	if self.Founding { // it surveys no other newcomer
+		return self, nil
 	}
 	return c.heard(addresses(caller.PeerURLs), caller.Process), nil
 }
 
-// called reports whether the node has a caller, and waits up to limit for one.
-func (c *newcomer) called(ctx context.Context, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for len(c.knownCallers()) == 0 {
-		if !jobs.Sleep(ctx, joinPause/10) {
-			return false
-		}
+// callerWithBackup names a waiting node that has a backup, or returns "".
+func (c *newcomer) callerWithBackup() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.withBackupAt) > callerMemory {
+		return ""
 	}
-	return true
+	return c.withBackup
+}
+
+// update replaces the node's profile, gives up any claim, and returns the profile as the others see it.
+func (c *newcomer) update(p profile) profile {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p.Backup != c.self.Backup || p.BackupTime != c.self.BackupTime {
+		p.Process = rand.Text()
+	}
+	c.self, c.founding = p, false
+	return p
 }
 
 func (c *newcomer) knownCallers() []string { return c.heard(nil, "").Callers }
@@ -113,38 +130,45 @@ func (n *Node) findCluster(ctx context.Context) error {
 	case err != nil:
 		return err
 	case hasData && first:
-		return n.bootstrap(ctx)
+		n.deriveIDs()
+		return nil
 	case hasData && !n.set.mayFound():
 		return errOwnData(n.dir)
 	}
-	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first}}
+	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first, Backup: backupNone}}
+	if n.cfg.FindBackup != nil && !hasData {
+		c.self.Backup = backupUnknown
+	}
 	defer n.serveNewcomer(c)()
-	f := formation{self: c.self, dir: n.dir, targets: addresses(n.set.Join), witnessUnread: n.set.namesWitness(), restores: n.cfg.Restore != nil}
+	f := formation{self: c.self, dir: n.dir, targets: addresses(n.set.Join), restores: n.cfg.Restore != nil}
 	if n.set.mayFound() { // this node counts, and the others must be able to reach it
 		f.size, f.targets = n.set.ClusterSize, append(f.targets, addresses(n.self.PeerURLs)...)
 	}
 	began := time.Now()
-	err = n.retry(ctx, func() error {
-		if !first || c.called(ctx, firstNodePause-time.Since(began)) {
-			return n.form(ctx, c, f, began)
-		}
-		if err := n.checkWitnessUnused(ctx); err != nil {
-			return err
-		}
-		return n.bootstrap(ctx)
-	})
-	if err != nil {
-		return err
+	if first {
+		n.awaitCall(ctx, c)
 	}
-	return n.restore(ctx) // meanwhile, the others see that this node is founding
+	return n.retry(ctx, func() error {
+		if first && len(c.knownCallers()) == 0 {
+			return n.foundFirst(ctx, c)
+		}
+		f.witnessUnread = n.set.namesWitness()
+		f.backupUnread = n.cfg.FindBackup != nil && time.Since(c.backupRead) > backupMemory
+		return n.form(ctx, c, &f, began)
+	})
 }
 
 // form is one attempt of findCluster: it observes, decides and acts.
-func (n *Node) form(ctx context.Context, c *newcomer, f formation, began time.Time) error {
-	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers()), c.self)
+func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.Time) error {
+	f.self = c.update(f.self)
+	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers()), f.self)
 	f.overdue, f.walDir = time.Since(began) > listen.Patience, raftlog.CheckWALDir(n.dir, n.set.WALDir)
 	next, err := f.decide(s)
 	switch next.step {
+	case stepReadBackup:
+		*f = n.readBackup(ctx, *f)
+		f.backupUnread, c.backupRead = false, time.Now()
+		return n.form(ctx, c, f, began)
 	case stepReadWitness:
 		if err := n.checkNotAllWiped(ctx); err != nil {
 			return err
@@ -156,9 +180,9 @@ func (n *Node) form(ctx context.Context, c *newcomer, f formation, began time.Ti
 			return err
 		}
 		n.log.WithField("nodes", fmt.Sprint(s.waiting)).Info("no node has a cluster: creating one, which the others join")
-		return n.bootstrap(ctx)
+		return n.found(ctx) // meanwhile, the others see that this node is founding
 	case stepAskLeader:
-		added, err := n.callAny(ctx, next.leader.PeerURLs, methodAdd, c.self)
+		added, err := n.callAny(ctx, next.leader.PeerURLs, methodAdd, f.self)
 		if err != nil {
 			return fmt.Errorf("the leader, which advertises %s, has not added this node: %w", strings.Join(next.leader.PeerURLs, ","), err)
 		}

@@ -67,6 +67,8 @@ type Node struct {
 	opened bool // the log was opened before
 	gate   gate
 
+	neighbors neighbors
+
 	witness  witnessKeeper
 	backfill *backfill.Node // nil without ShareHistory
 
@@ -153,6 +155,9 @@ func (n *Node) connect(ms raftlog.Members) {
 		n.peers.Advertise(addresses(self.PeerURLs)...)
 	}
 	for _, m := range without(ms.Members, n.id.Node) {
+		for _, url := range m.PeerURLs {
+			n.neighbors.announce(url)
+		}
 		if err := n.peers.Set(m.ID, addresses(m.PeerURLs)...); err != nil {
 			n.log.WithError(err).Error("a node has a peer URL that cannot be used")
 		}
@@ -228,6 +233,7 @@ func (n *Node) Close() error {
 		n.api.Close()
 	}
 	n.running.Wait()
+	n.neighbors.close()
 	return errors.Join(append(errs, n.peers.Close())...)
 }
 

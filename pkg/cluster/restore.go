@@ -2,36 +2,68 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
+	"errors"
 	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
-// restore gives the backup to an empty node that founds a cluster alone. Nodes that join get the data from it.
-func (n *Node) restore(ctx context.Context) error {
-	if n.cfg.Restore == nil || len(n.first) != 1 {
-		return nil
+// backupMemory is how long a waiting node trusts what it has read in its backup location.
+const backupMemory = 5 * time.Second
+
+// backupState is what an empty node has found in its backup location. The node with the highest founds
+// the cluster, or says why it cannot. The numbers are a wire format.
+type backupState int
+
+const (
+	backupUntold  backupState = iota // an earlier release, which ranks nodes without their backups
+	backupNone                       // or the node has no --restore-if-empty
+	backupBarred                     // there is one, but this node may not restore it
+	backupFound                      // the newest ranks first
+	backupUnknown                    // not read yet, or unreadable: it may be the newest
+)
+
+// readBackup returns f with the present state of this node's backup location.
+func (n *Node) readBackup(ctx context.Context, f formation) formation {
+	written, exists, err := n.cfg.FindBackup(ctx)
+	f.self.BackupTime, f.backupErr = 0, unlessUnreachable(err)
+	switch {
+	case exists && (err != nil || f.size == 0):
+		f.self.Backup = backupBarred
+	case exists:
+		f.self.Backup, f.self.BackupTime = backupFound, written.UnixMilli()
+	case err != nil:
+		f.self.Backup = backupUnknown
+	default:
+		f.self.Backup = backupNone
 	}
-	if restored, err := n.cfg.Restore(ctx, *n.cfg, false); restored || err != nil {
-		return err
-	}
-	return n.refuseEmpty(ctx, "this node has a database without data, and the backup has data: run keelson restore")
+	return f
 }
 
-// restoreListed is restore for a node with --initial-cluster. That list may be older than the
-// cluster's growth, and a restore beside the running members would serve stale data.
-func (n *Node) restoreListed(ctx context.Context) error {
-	if len(n.first) != 1 {
-		return nil
-	}
-	if lost, err := n.lostData(ctx); !lost {
+// unlessUnreachable makes an error of --restore-if-empty final, unless its storage may come back.
+func unlessUnreachable(err error) error {
+	if objstore.IsUnreachable(err) || errors.Is(err, driver.ErrUnavailable) {
 		return err
 	}
-	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, Founding: true}}
-	defer n.serveNewcomer(c)()
-	if c.called(ctx, firstNodePause) {
-		return n.errUsed(ctx)
+	return advice.Tag(err, errFinal)
+}
+
+// found makes this node a cluster of one, with its backup if it is empty. Nodes that join get the data from it.
+func (n *Node) found(ctx context.Context) error {
+	if n.cfg.Restore != nil {
+		restored, err := n.cfg.Restore(ctx, *n.cfg, false)
+		if !restored && err == nil {
+			err = n.refuseEmpty(ctx, "this node has a database without data, and the backup has data: run keelson restore")
+		}
+		if err != nil {
+			return unlessUnreachable(err)
+		}
 	}
-	return n.restore(ctx)
+	n.deriveIDs()
+	return nil
 }
 
 // lostData reports whether the node is empty although it has a backup to restore.
@@ -40,14 +72,15 @@ func (n *Node) lostData(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	if hasData, err := n.hasData(ctx); hasData || err != nil {
-		return false, err
+		return false, advice.Tag(err, errFinal)
 	}
-	return n.cfg.Restore(ctx, *n.cfg, true)
+	lost, err := n.cfg.Restore(ctx, *n.cfg, true)
+	return lost, unlessUnreachable(err)
 }
 
 func (n *Node) refuseEmpty(ctx context.Context, why string) error {
 	if lost, err := n.lostData(ctx); !lost {
 		return err
 	}
-	return fmt.Errorf("--restore-if-empty: %s", why)
+	return advice.Tag(fmt.Errorf("--restore-if-empty: %s", why), errFinal)
 }

@@ -33,7 +33,7 @@ const (
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
-// If its settings name only itself, it has nobody to ask, and begins again under its old IDs.
+// If its settings name only itself, and no node calls it in time, it begins again under its old IDs.
 // The other nodes would pass writes to it and acknowledge them, and Raft could take its
 // entries for theirs. So a node that has never had other members serves no node, and fails
 // when one of them takes it for a member.
@@ -113,7 +113,8 @@ func (n *Node) noteStray() bool {
 func (n *Node) giveWay(what string) error {
 	n.claiming.Lock()
 	defer n.claiming.Unlock()
-	return errors.Join(n.errClaimed(what), durable.Write(filepath.Join(n.dir, layout.Claimed), []byte(what)))
+	path := filepath.Join(n.dir, layout.Claimed)
+	return errors.Join(n.errClaimed(what), os.MkdirAll(filepath.Dir(path), 0o700), durable.Write(path, []byte(what)))
 }
 
 func (n *Node) errClaimed(what string) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -103,20 +104,17 @@ func (n *Node) identify(ctx context.Context) error {
 	case n.set.automatic: // the other nodes call back
 		steps = append(steps, n.listen, n.findCluster, n.adoptClusterID)
 	case n.set.InitialClusterState == driver.ClusterStateNew:
-		steps = append(steps, n.awaitUnusedWitness, n.bootstrap, n.listen, n.restoreListed, n.adoptClusterID)
+		steps = append(steps, n.listen, n.bootstrap, n.adoptClusterID)
 	default:
-		steps = append(steps, n.awaitUnusedWitness, n.join, n.listen)
+		steps = append(steps, n.join, n.listen)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
+	startup.Wait(ctx, "opening "+n.dir)
 	return nil
-}
-
-func (n *Node) awaitUnusedWitness(ctx context.Context) error {
-	return n.retry(ctx, func() error { return n.checkWitnessUnused(ctx) })
 }
 
 func (n *Node) listen(ctx context.Context) error {
@@ -192,6 +190,7 @@ func openWhenSpace(ctx context.Context, opt raftlog.Options) (*raftlog.Log, erro
 			return log, err
 		}
 		if limit.Allow("", jobs.Never) {
+			startup.Wait(ctx, "waiting for free space: "+err.Error())
 			opt.Logger.WithError(err).Error("the disk is full, and the data cannot be opened: waiting for free space")
 		}
 		if !jobs.Sleep(ctx, time.Second) {
@@ -239,18 +238,16 @@ func (n *Node) hasData(ctx context.Context) (bool, error) {
 	return head > 0, errors.Join(err, log.Close())
 }
 
-// retry repeats try until it succeeds or returns a driver.ErrConfig, and logs each new reason,
+// retry repeats try until it succeeds or returns a driver.ErrConfig or errFinal, and logs each new reason,
 // and the same one again every minute.
 func (n *Node) retry(ctx context.Context, try func() error) error {
 	var limit jobs.Limiter
 	for began := time.Now(); ; {
 		err := try()
-		if err == nil || errors.Is(err, driver.ErrConfig) || ctx.Err() != nil {
+		if err == nil || errors.Is(err, driver.ErrConfig) || errors.Is(err, errFinal) || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
-		if n.cfg.OnWait != nil {
-			n.cfg.OnWait(err)
-		}
+		n.cfg.ReportWait(ctx, err)
 		level := logrus.WarnLevel
 		if time.Since(began) < 30*time.Second { // nodes that start together wait for each other
 			level = logrus.InfoLevel

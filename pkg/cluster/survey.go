@@ -38,6 +38,9 @@ type profile struct {
 	Founding bool     `json:"founding,omitempty"`
 	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called it
 
+	Backup     backupState `json:"backup,omitempty"`
+	BackupTime int64       `json:"backupTime,omitempty"` // of backupFound, in Unix milliseconds
+
 	// Of a member.
 	Cluster uint64           `json:"cluster,omitempty"`
 	History uint64           `json:"history,omitempty"` // raftlog.Log.DataID; 0 if unknown

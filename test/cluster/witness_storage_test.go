@@ -21,7 +21,7 @@ import (
 
 const s3User, s3Password = "keelson", "correct-horse"
 
-// mockS3 has what a witness needs of S3: reads and conditional writes.
+// mockS3 has what a witness needs of S3: reads, listings and conditional writes.
 type mockS3 struct{ objects sync.Map }
 
 func (s *mockS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -35,6 +35,16 @@ func (s *mockS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if _, taken := s.objects.LoadOrStore(r.URL.Path, unchunk(body)); taken {
 			fail(http.StatusPreconditionFailed, "PreconditionFailed")
 		}
+		return
+	}
+	if r.URL.Query().Has("prefix") {
+		fmt.Fprint(w, "<ListBucketResult>")
+		for stored := range s.objects.Range {
+			if _, key, _ := strings.Cut(stored.(string)[1:], "/"); strings.HasPrefix(key, r.URL.Query().Get("prefix")) {
+				fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", key)
+			}
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
 		return
 	}
 	data, ok := s.objects.Load(r.URL.Path)
