@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -240,7 +241,11 @@ func TestMemberReturnsDuringWitnessCheck(t *testing.T) {
 			case <-t.Context().Done():
 			}
 		}
-		w.WriteHeader(http.StatusForbidden)
+		if r.Method == http.MethodPut {
+			w.WriteHeader(http.StatusPreconditionFailed)
+			return
+		}
+		_, _ = w.Write([]byte("<ListBucketResult><Contents><Key>a/" + objstore.ProbeName + "</Key></Contents></ListBucketResult>"))
 	}))
 	t.Cleanup(storage.Close)
 	t.Setenv("AWS_ENDPOINT_URL_S3", storage.URL)

@@ -52,6 +52,7 @@ var wallClock = map[string]string{
 	"embed/backend.go:UTC":                  "when the database lost writes, for people",
 	"embed/certificates.go:Unix":            "a metric says when a certificate expires, which is by the wall clock",
 	"embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
+	"cluster/restore.go:UnixMilli":          "when a backup was written, to find the newest; no deadline depends on it",
 	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
 	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
 	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",

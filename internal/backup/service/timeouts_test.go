@@ -67,11 +67,11 @@ func TestHungLocationDoesNotStopTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hung := &location{store: hungPlace{until: t.Context().Done()}}
 		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {store: backup.Directory(t.TempDir())}}
-		if _, err := g.refusePlain(t.Context(), continuousFlag); !errors.Is(err, errNoAnswer) {
+		if _, err := g.refusePlain(t.Context(), continuousFlag, false); !errors.Is(err, errNoAnswer) {
 			t.Errorf("while it may have encrypted backups: %v", err)
 		}
 		hung.found.Store(foundPlain)
-		_, err := g.refusePlain(t.Context(), continuousFlag)
+		_, err := g.refusePlain(t.Context(), continuousFlag, false)
 		testaid.Must(t, err)
 	})
 }

@@ -131,7 +131,9 @@ func (n *Note) write() {
 	}
 }
 
-func oneLine(reason string) string { return strings.ReplaceAll(strings.TrimSpace(reason), "\n", "; ") }
+func oneLine(reason string) string {
+	return strings.NewReplacer("\n\t", " ", "\n", "; ").Replace(strings.TrimSpace(reason))
+}
 
 // Read returns why the server at a client URL does not answer, or zero if that is unknown.
 func Read(url string) State {
