@@ -18,6 +18,7 @@ func TestFleetPage(t *testing.T) {
 	page := docspage.Open(t, "docs/fleet.md", "Retire a site", "A golden image")
 	m := docspage.NewMachine(t, []string{"etcdctl"})
 	m.Mkdir("/var/lib", "/var/backups", "/run", "/etc")
+	status := page.Take(t, "Retire a site", "keelson status")
 	serve := func(machine string) {
 		server := m.Serve(service + machine)
 		if keys := m.Run(etcdctl + "get --prefix ''"); keys != "" {
@@ -25,7 +26,7 @@ func TestFleetPage(t *testing.T) {
 		}
 		m.Run(etcdctl + "put owner " + machine)
 		harness.Eventually(t, "a snapshot", func() bool { return strings.Contains(m.Run("ls /var/backups/keelson"), "-2-") })
-		m.Run("keelson status --timeout=60s --endpoints=unix:///run/k.sock")
+		m.Run(status + " --timeout=60s --endpoints=unix:///run/k.sock")
 		testaid.Must(t, server.Stop())
 	}
 	serve("builder")
