@@ -78,10 +78,12 @@ func TestCarry(t *testing.T) {
 		"a key was recreated unseen": {restored: script{all + " a- a5 d1", 11}, want: "[a@3 a@5 a@7 a@8 a@9 b@4 b@6] [8-11@800 11-99@800]"},
 		"damaged data":               {restored: script{all, 5}, damaged: true, want: "[a@3 a@5 a@7 b@4 b@6] [8-99@800]"},
 		"damaged, and a break":       {restored: script{all, 8}, damaged: true, err: errUnbridged},
-		"another value":              {restored: script{"c1 a9", 0}, err: errUnrelated},
+		"another value":              {restored: script{"c1 a9", 0}, want: "[] [3-99@200]"},
 		"another key":                {restored: script{"c1 x1", 0}, damaged: true, err: errUnrelated},
 		"a key is missing":           {restored: script{"a0 a1 b1", 4}, err: errUnrelated},
-		"a version is missing":       {restored: script{"c1 a1 b1 b2 b- d1 d-", 8}, err: errUnrelated},
+		"a version is missing":       {restored: script{"c1 a1 b1 b2 b- d1 d-", 8}, want: "[d@8] [3-8@300 8-99@300]"},
+		"another ending":             {restored: script{"c1 a1 b1 a2 b- a3 a-", 7}, want: "[a@3 a@5 a@7 a@8 b@4 b@6] [8-99@700]"},
+		"another compacted ending":   {restored: script{"c1 a1 b1 a2 b- d1 d2", 8}, want: "[a@3 b@4 b@8] [5-8@500 8-99@500]"},
 		"nothing in common":          {restored: script{strings.Repeat("x1 ", 10), 11}, err: errUnrelated},
 	} {
 		t.Run(name, func(t *testing.T) {

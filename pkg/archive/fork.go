@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -36,6 +38,8 @@ type fork struct {
 	seed     maphash.Seed
 	versions map[eventlog.Revision]restoredVersion
 	keys     map[string]*forkedKey
+
+	conflict int64 // the first revision at which they are known to differ
 
 	lastShared, firstDiscarded int64 // Unix times of writes; 0 if there is none
 }
@@ -63,7 +67,31 @@ type forkedKey struct {
 
 // findFork returns nil if the history has nothing from before the restored state.
 func findFork(ctx context.Context, c contents, v *View, r Restore) (*fork, error) {
+	f, err := forkUpTo(ctx, c, v, r, r.Data.State().Revision)
+	if errors.Is(err, errUnrelated) && 0 < f.lastProven() && f.lastProven() < f.conflict { // otherwise they match by chance
+		f, err = forkUpTo(ctx, c, v, r, f.lastProven())
+	}
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// lastProven returns the last revision that both sides have, or 0. They may have
+// diverged anywhere after it, since compactions hide differences.
+func (f *fork) lastProven() (last int64) {
+	for revision, v := range f.versions {
+		if v.shared {
+			last = max(last, revision.Main)
+		}
+	}
+	return last
+}
+
+// forkUpTo compares both sides up to a revision. With errUnrelated, it also returns the comparison.
+func forkUpTo(ctx context.Context, c contents, v *View, r Restore, revision int64) (*fork, error) {
 	f := &fork{
+		revision: revision, conflict: math.MaxInt64,
 		restored: r.Data.State(), earlier: c.gapsOf(v.segments), events: slices.ContainsFunc(c.notes, func(n note) bool { return n.events }),
 		seed: maphash.MakeSeed(), versions: make(map[eventlog.Revision]restoredVersion), keys: make(map[string]*forkedKey),
 	}
@@ -91,18 +119,14 @@ func findFork(ctx context.Context, c contents, v *View, r Restore) (*fork, error
 	if err == nil {
 		err = f.checkKeys()
 	}
-	if err != nil {
-		return nil, err
-	}
-	return f, nil
+	return f, err
 }
 
-// locate sets the revision of the fork.
+// locate lowers the revision of the fork to one that the history knows.
 func (f *fork) locate() error {
 	if f.recent != nil && f.recent.State().Revision < f.through { // a node's database can lag behind its history
 		f.recent = nil
 	}
-	f.revision = f.restored.Revision
 	for _, g := range slices.Backward(f.earlier) {
 		if g.Hides(f.revision) { // a discarded timeline comes back
 			f.revision = g.After
@@ -122,7 +146,7 @@ func (f *fork) unseen() bool { return f.revision < f.restored.Compacted }
 func (f *fork) keyOf(r *eventlog.Record) *forkedKey {
 	k := f.keys[string(r.Key)]
 	if k == nil {
-		k = new(forkedKey)
+		k = &forkedKey{thinned: bytes.HasPrefix(r.Key, []byte(purge.Prefix))} // a restore overwrites these
 		f.keys[string(r.Key)] = k
 	}
 	k.noise = k.noise || kubemeta.IsHeartbeat(r.Key, r.Value, r.Lease != 0)
@@ -163,17 +187,17 @@ func (f *fork) compare(r *eventlog.Record) error {
 	valueless := string(r.Value) == ThinnedValue || string(r.Value) == PurgedValue || string(r.Value) == LostValue
 	k.thinned = k.thinned || valueless
 	switch v, ok := f.versions[r.Revision]; {
-	case ok && v.key == k && (valueless || v.sum == maphash.Bytes(f.seed, r.Value)):
+	case ok && v.key == k && (valueless || v.sum == maphash.String(f.seed, PurgedValue) || v.sum == maphash.Bytes(f.seed, r.Value)):
 		v.shared, v.time = true, cmp.Or(v.time, r.Time)
 		f.versions[r.Revision] = v
 	case r.Revision.Sub == inferredSub:
 	case ok, main > f.restored.Compacted, k.first != 0 && main > k.first:
-		return fmt.Errorf("%w: they differ at revision %d", errUnrelated, main)
+		f.conflict = min(f.conflict, main)
 	}
 	return nil
 }
 
-// checkKeys checks that both sides have the same keys at the fork.
+// checkKeys checks that both sides have the same keys at the fork, and no conflict before it.
 func (f *fork) checkKeys() error {
 	related := !f.unseen() // after unseen changes, the absence of a conflict proves nothing
 	for _, k := range f.keys {
@@ -182,8 +206,11 @@ func (f *fork) checkKeys() error {
 		vanished := k.exists && k.first == 0 && !f.unseen()
 		appeared := k.live.Main != 0 && k.live.Main <= f.revision && !shared && !k.thinned && f.recent != nil
 		if !k.noise && (vanished || appeared) {
-			return fmt.Errorf("%w: their keys differ at revision %d", errUnrelated, f.revision)
+			f.conflict = min(f.conflict, cmp.Or(k.live.Main, f.revision))
 		}
+	}
+	if f.conflict <= f.revision {
+		return fmt.Errorf("%w: they differ at revision %d", errUnrelated, f.conflict)
 	}
 	if !related {
 		return errUnrelated
