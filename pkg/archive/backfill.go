@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,10 +95,7 @@ func (a *Archive) Wants(ctx context.Context, offer Offer) (bool, error) {
 	return offer.Oldest < own, err
 }
 
-var (
-	errOutOfStep = errors.New("the two nodes have not finished the same compaction yet")
-	errNoNumbers = errors.New("older segments cannot be added to this history")
-)
+var errOutOfStep = errors.New("the two nodes have not finished the same compaction yet")
 
 // Backfill copies the offered segments that precede this history, the newest first. Compactions
 // continue meanwhile. After an error, a call with a new offer continues the work.
@@ -111,9 +109,9 @@ func (a *Archive) Backfill(ctx context.Context, offer Offer, fetch func(name str
 	if err != nil {
 		return err
 	}
-	number := own[0].firstNumber()
-	if before := len(c.segments) - len(own); number <= int64(len(missing)) || before > 0 && c.segments[before-1].number >= number-int64(len(missing))-1 {
-		return errNoNumbers // after damage, or a break that an older release has left
+	number, err := a.freeNumbers(ctx, own[0], int64(len(missing)))
+	if err != nil {
+		return err
 	}
 	for _, s := range slices.Backward(missing) {
 		data, err := fetch(s.name(), s.bytes)
@@ -135,6 +133,45 @@ func (a *Archive) Backfill(ctx context.Context, offer Offer, fetch func(name str
 		}
 	}
 	return a.finishBackfill(ctx, offer.Oldest, offered)
+}
+
+// freeNumbers makes count numbers available before the chain that begins with first, and returns its first number.
+// If necessary, it moves the chain to higher numbers. An interruption leaves a shorter chain, which Backfill completes.
+func (a *Archive) freeNumbers(ctx context.Context, first segment, count int64) (int64, error) {
+	a.mu.Lock()
+	defer a.unlock()
+	c, err := a.look(ctx)
+	own, taken := a.readable(c.segments), a.damaged.Load()
+	if err != nil || len(own) == 0 || own[0].firstNumber() != first.firstNumber() {
+		return 0, cmp.Or(err, errOutOfStep)
+	}
+	if before := len(c.segments) - len(own); before > 0 {
+		taken = max(taken, c.segments[before-1].number)
+	}
+	if first.firstNumber()-count > taken+1 {
+		return first.firstNumber(), nil
+	}
+	if len(a.unsaved) > 0 || a.finished != c.newest().number {
+		return 0, errOutOfStep
+	}
+	number := a.last.number + spareNumbers
+	for _, s := range slices.Backward(own) {
+		number--
+		data, err := a.blobs.Get(ctx, s.name())
+		if err == nil {
+			err = prepend(ctx, a.blobs, s, number, inMemory(nil, data), c.gapsOf(own))
+		}
+		if err == nil {
+			a.finished = max(a.finished, number)
+			err = a.blobs.Delete(ctx, s.name())
+		}
+		if err != nil {
+			a.restarts++
+			return 0, err
+		}
+	}
+	a.maintain(ctx)
+	return number, nil
 }
 
 // preceding returns the offered segments that may have versions from before a chain. Nodes cut their

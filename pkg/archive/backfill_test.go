@@ -99,3 +99,30 @@ func TestBackfillKeepsPurges(t *testing.T) {
 		return nil
 	}))
 }
+
+// TestBackfillAfterCut: a node has lost the start of its chain, and has fewer free numbers than the peer has segments.
+func TestBackfillAfterCut(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		blobs := InDirectory(t.TempDir())
+		peer, _ := start(t, InDirectory(t.TempDir()), options(), 0)
+		a, _ := start(t, blobs, options(), 0)
+		for revision := int64(10); revision <= 40; revision += 10 {
+			compact(t, peer, revision)
+			compact(t, a, revision)
+		}
+		if first := stored(t, blobs).segments[0]; damaged {
+			a.Damaged(t.Context(), &DamagedError{first, eventlog.ErrCorrupt})
+		} else {
+			testaid.Must(t, blobs.Delete(t.Context(), first.name()))
+		}
+		if err := backfill(t, a, peer, 40, 0); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Fatalf("interrupted: %v", err)
+		}
+		a, _ = start(t, blobs, options(), 40)
+		begins(t, a, 40, 10)
+		testaid.Must(t, backfill(t, a, peer, 40, -1))
+		if oldest, found := show(t, blobs, 40); oldest != 0 || !slices.Equal(slices.Compact(found), seqs(1, 40)) || a.Stats().Gap {
+			t.Errorf("damaged %t: from revision %d: %v, %+v", damaged, oldest, found, a.Stats())
+		}
+	}
+}
