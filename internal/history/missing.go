@@ -26,6 +26,7 @@ func fillStatusRuns(versions []pack.Version) {
 }
 
 // sendUnkept answers Query.unkept. It relies on the tallies, since the settings may have changed.
+// Later tallies count too: a time selects the last kept write, which can be long before it.
 func (a *answer) sendUnkept(ctx context.Context, packs []*pack.Pack) error {
 	resp, sent := new(historypb.VersionsResponse), make(map[string]bool)
 	for _, p := range packs {
@@ -33,7 +34,7 @@ func (a *answer) sendUnkept(ctx context.Context, packs []*pack.Pack) error {
 		var keys []pack.Range
 		err := p.Tallies(func(t pack.Tally) {
 			dir := t.Key[:strings.LastIndexByte(t.Key, '/')+1]
-			if a.hidden < t.Revision && t.Revision <= a.Until && !sent[dir] && kubemeta.MayBeHeartbeat([]byte(t.Key)) && a.touches(dir) {
+			if a.hidden < t.Revision && !sent[dir] && kubemeta.MayBeHeartbeat([]byte(t.Key)) && a.touches(dir) {
 				dirs[t.Key] = dir
 				keys = append(keys, pack.Range{From: t.Key, End: t.Key + "\x00"})
 			}

@@ -179,7 +179,7 @@ func (c *indexedReader) Live(_ context.Context, sel Selection, revision int64, f
 	if err := cmp.Or(c.jumps.check(revision), c.checkGap(sel, revision)); err != nil {
 		return err
 	}
-	c.reportUnkept(sel, revision)
+	c.reportUnkept(sel, revision, revision)
 	return c.each(sel, func(key string) error {
 		versions := c.versions[key]
 		next := firstAfter(versions, revision)
@@ -218,6 +218,7 @@ func (c *indexedReader) checkGap(sel Selection, revision int64) error {
 
 // Versions implements Reader.
 func (c *indexedReader) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
+	c.reportUnkept(sel, sel.After, c.newest)
 	type one struct {
 		key string
 		n   int // of its versions

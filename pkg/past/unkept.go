@@ -50,10 +50,10 @@ func (c *indexedReader) extendUnkept(older []unkept, compacted, newest int64) {
 	}
 }
 
-func (c *indexedReader) reportUnkept(sel Selection, revision int64) {
+func (c *indexedReader) reportUnkept(sel Selection, first, last int64) {
 	for _, u := range c.unkept {
 		touches := func(r Range) bool { return r.Has([]byte(u.directory)) || strings.HasPrefix(r.From, u.directory) }
-		if sel.Unkept != nil && u.from <= revision && revision < u.before && slices.ContainsFunc(sel.Ranges, touches) {
+		if sel.Unkept != nil && u.from <= last && first < u.before && slices.ContainsFunc(sel.Ranges, touches) {
 			sel.Unkept(u.directory, u.before)
 		}
 	}

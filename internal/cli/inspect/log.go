@@ -82,6 +82,10 @@ func newLog(environ []string) *cobra.Command {
 		}
 		selection, list := what.Selection(), l.printVersions
 		selection.Since, selection.Until = since, until
+		unkept := make(objects.Unkept)
+		if len(args) > 0 { // heartbeats appear only if they are named
+			selection.Unkept = unkept.Add
+		}
 		l.gaps.Collect(&selection)
 		if *summary {
 			list = l.printSummary
@@ -90,6 +94,7 @@ func newLog(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		unkept.Warn(all.Store, what)
 		warnUnmatched(cmd, all)
 		newest, compacted := all.Revisions()
 		if !stored {

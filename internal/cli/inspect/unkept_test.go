@@ -35,6 +35,12 @@ func TestUnkeptHeartbeats(t *testing.T) {
 			for _, what := range []string{"events", "event/oom", "events -A", "event/oom -A"} {
 				prints(t, clitest.ExitFailed, "get --revision=4 "+what+from, "are not kept", "~not found", "~no objects")
 			}
+			// On a quiet store, --at selects the last kept write, which can precede all heartbeats.
+			prints(t, clitest.ExitFailed, "get lease/leader --revision=2"+from, "are not kept", "~not found")
+			prints(t, clitest.ExitOK, "log events"+from, "oom", "are not kept")
+			prints(t, clitest.ExitOK, "log leases --summary"+from, "are not kept")
+			prints(t, clitest.ExitFailed, "log event/other"+from, "are not kept")
+			prints(t, clitest.ExitOK, "log"+from, "~are not kept")
 			prints(t, clitest.ExitUsage, "diff leases --summary --revision=4"+from, "are not kept", "~created")
 			prints(t, clitest.ExitOK, "ls --revision=4"+from, "app", "are not kept")
 			prints(t, clitest.ExitOK, "diff --revision=4"+from, "~are not kept")

@@ -36,6 +36,13 @@ func (u Unkept) Asked(what Targets) bool {
 	return false
 }
 
+// Warn warns if Asked holds.
+func (u Unkept) Warn(o *Store, what Targets) {
+	if u.Asked(what) {
+		o.Warn(errUnkept.Error())
+	}
+}
+
 // Check fails if Asked holds, and warns if the targets merely include such objects.
 func (u Unkept) Check(o *Store, what Targets) error {
 	if u.Asked(what) {
