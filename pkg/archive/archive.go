@@ -82,7 +82,7 @@ type Options struct {
 	// Shared: other servers write to the same Blobs.
 	Shared bool
 	// Replicated: after a crash the data may be older than the history, until Raft has
-	// replayed its log.
+	// replayed its log. A longer recorded retention lasts until AgreeOnRetention.
 	Replicated bool
 
 	Clock interface{ Now() time.Time } // nil is the system's
@@ -109,10 +109,11 @@ type Archive struct {
 type progress struct {
 	active    bool          // a history is being kept
 	retention time.Duration // in force
+	agreed    time.Duration // in a cluster, the longest retention of a running node, as last known
 	opened    *Opened       // data that has not been compared with the segments yet
 	jumps     []pack.Gap    // that the log has shown since it was opened
 	broken    bool          // the next segment does not follow the last one
-	restarts  int64         // counts loads and breaks
+	restarts  int64         // counts loads, breaks and changes of the retention
 	last      segment       // the newest one, even if it has disappeared
 	unsaved   []unsaved     // in order
 

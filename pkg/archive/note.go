@@ -47,7 +47,7 @@ func (c contents) finished() (number int64) {
 }
 
 func (a *Archive) own() note {
-	return note{settings{a.opt.Retention, a.opt.MaxBytes, a.opt.Events}, a.now().Unix(), a.finished}
+	return note{settings{max(a.opt.Retention, a.agreed), a.opt.MaxBytes, a.opt.Events}, a.now().Unix(), a.finished}
 }
 
 // inForce returns the settings that apply, this server's first.
@@ -76,6 +76,11 @@ func (a *Archive) adopt(c *contents) {
 		assumed.maxBytes += sizeOf(c.segments)
 		c.notes = append(c.notes, note{assumed, newest.written, newest.number})
 		c.assumed = true
+	}
+	if a.opt.Replicated && a.opt.Retention != 0 && a.agreed == 0 {
+		for _, n := range c.notes {
+			a.agreed = max(a.agreed, n.retention)
+		}
 	}
 	notes := a.inForce(*c)
 	a.active, a.retention = len(notes) > 0, a.limits(*c).retention
@@ -120,16 +125,20 @@ func (a *Archive) renew(ctx context.Context, c contents) (obsolete []note) {
 	})
 }
 
-// Retention returns the retention in force. In a shared database, it can be another server's.
+// Retention returns the retention in force. It can be another server's.
 func (a *Archive) Retention() time.Duration { return a.visible.Load().retention }
 
-// LimitRetention ends the recorded retentions above a limit, because no running server has them.
-func (a *Archive) LimitRetention(ctx context.Context, limit time.Duration) {
+// AgreeOnRetention applies the longest retention of the running servers, and ends the recorded ones above it.
+func (a *Archive) AgreeOnRetention(ctx context.Context, limit time.Duration) {
 	a.mu.Lock()
 	defer a.unlock()
 	c, err := a.look(ctx)
 	if err != nil {
 		return // the caller sees that the retention has not changed
+	}
+	if !a.opt.Shared { // otherwise the other servers renew their notes
+		a.agreed = limit
+		a.restarts++
 	}
 	own := a.own()
 	own.finished = c.finished() // this must outlast the other notes
@@ -137,7 +146,7 @@ func (a *Archive) LimitRetention(ctx context.Context, limit time.Duration) {
 	if a.write(ctx, own.name(), []byte("\n")) != nil || remove(ctx, a.blobs, nil, longer) != nil {
 		return
 	}
-	a.opt.Logger.WithField("retention", limit.String()).Info("the history's retention is lowered, because no running server has a longer one")
+	a.opt.Logger.WithField("retention", limit.String()).Info("the history now has the longest retention of the running servers")
 	if c, err := a.look(ctx); err == nil {
 		a.expire(ctx, c, false)
 	}

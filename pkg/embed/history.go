@@ -46,23 +46,30 @@ func (b *backend) aboutToForce() bool {
 // A lower retention applies once several checks in a row allow it. After an outage of the
 // database, running servers look stopped until their next report.
 const (
-	retentionChecks = 3
-	retentionPause  = 5 * time.Second
+	retentionChecks    = 3
+	retentionPause     = 5 * time.Second
+	retentionIdlePause = 5 * time.Minute // between a node's checks while its own retention is in force
 )
 
-// lowerRetention ends a retention that a shared database has recorded, once no running server has it.
-func (s *Server) lowerRetention(ctx context.Context) {
+// followRetention keeps the longest retention of the running servers in force.
+func (s *Server) followRetention(ctx context.Context) {
 	history, own := s.backend.history, s.set.HistoryRetention
+	var checked time.Time
 	for passed := 0; history != nil && own > 0 && jobs.Sleep(ctx, retentionPause); {
-		limit, known := own, false
-		if history.Retention() > own {
-			limit, known = s.reporter.LongestRetention(ctx, own)
+		inForce := history.Retention()
+		if inForce <= own && (s.backend.node == nil || time.Since(checked) < retentionIdlePause) { // a database records longer ones
+			continue
+		}
+		longest, known := s.reporter.LongestRetention(ctx, own)
+		if known {
+			checked = time.Now()
 		}
 		passed++
-		if !known || limit >= history.Retention() {
+		if !known || longest == inForce {
 			passed = 0
-		} else if passed >= retentionChecks {
-			history.LimitRetention(ctx, limit)
+		} else if longest > inForce || passed >= retentionChecks {
+			history.AgreeOnRetention(ctx, longest)
+			passed = 0
 		}
 	}
 }

@@ -124,6 +124,8 @@ func (s *Server) exchangeFacts() {
 	s.untilShutdown(func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) })
 	if s.reporter.Roster != nil {
 		s.untilShutdown(func(ctx context.Context) { s.reporter.Publish(ctx, s.log) })
-		s.untilShutdown(s.lowerRetention)
+	}
+	if s.reporter.Roster != nil || s.reporter.Members != nil {
+		s.untilShutdown(s.followRetention)
 	}
 }
