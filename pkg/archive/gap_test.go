@@ -333,3 +333,13 @@ func TestCompactionOfLostTimeline(t *testing.T) {
 		t.Errorf("the history reaches revision %d", through)
 	}
 }
+
+// TestCrashInFirstCompaction: the history begins before a compaction that has deleted nothing yet.
+func TestCrashInFirstCompaction(t *testing.T) {
+	for intact, oldest := range map[bool]int64{true: 0, false: 10} {
+		a := New(InDirectory(t.TempDir()), options())
+		a.Open(t.Context(), Opened{Revision: 10, Compacted: 10, Intact: func(int64) bool { return intact }})
+		compact(t, a, 10)
+		begins(t, a, 10, oldest)
+	}
+}

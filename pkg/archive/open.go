@@ -22,7 +22,7 @@ type Opened struct {
 	Intact func(revision int64) bool
 
 	// Jumps are where the log still shows that the revision was raised. Previous is the compact
-	// revision before the first of them.
+	// revision before the first of them, or 0.
 	Jumps    []pack.Gap
 	Previous int64
 
@@ -33,7 +33,8 @@ type Opened struct {
 // Begin is Open for a caller that knows that the log has deleted nothing of an unfinished
 // compaction.
 func (a *Archive) Begin(ctx context.Context, revision, compacted int64, done bool) {
-	a.Open(ctx, Opened{Revision: revision, Compacted: compacted, Done: done, Intact: func(int64) bool { return true }})
+	intact := func(int64) bool { return true }
+	a.Open(ctx, Opened{Revision: revision, Compacted: compacted, Previous: max(compacted, 0), Done: done, Intact: intact})
 }
 
 // Open is called before Save, each time the data is loaded.
@@ -125,7 +126,7 @@ func (a *Archive) compare(c contents, data Opened) {
 	why := ""
 	switch {
 	case len(c.segments) == 0:
-		if len(data.Jumps) > 0 && data.Intact(data.Previous) {
+		if (len(data.Jumps) > 0 || !data.Done) && data.Intact(data.Previous) { // a jump or a crash has preceded the first segment
 			a.base = data.Previous
 		}
 	case newest.through > data.Revision && !a.opt.Replicated && !a.opt.Shared:
