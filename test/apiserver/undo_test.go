@@ -226,3 +226,23 @@ func TestUndoHelm(t *testing.T) {
 	middle := i.run("k get cm/only-bad -o jsonpath={.metadata.resourceVersion}")
 	i.run(lastLine(i.fails("keelson undo -n shop --yes --revision="+middle, "only a part of the release"))+" && "+outside, before)
 }
+
+// TestUndoAcrossGap takes back a mistake from before a restore.
+func TestUndoAcrossGap(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	backend := harness.StartServer(t, harness.Keelson, "--history-retention=1h", "--datastore", "sqlite")
+	i := incident{startOn(t, backend), t, "shop"}
+	i.run("k create ns $NS; for name in edited deleted; do k create cm $name --from-literal=a=good; done")
+	undo, file := i.undo(), filepath.Join(backend.Dir, "snapshot.db")
+	i.run(`k patch cm edited -p '{"data":{"a":"bad"}}'; k delete cm deleted`)
+	i.etcdctl(t, "snapshot", "save", file)
+	i.run("k create cm discarded")
+	backend.Kill()
+	i.run("keelson restore --yes " + file + " --data-dir=" + filepath.Join(backend.Dir, "data"))
+	backend.Restart()
+	i.await("k get cm edited && k get --raw=/readyz")
+	i.run("keelson log -n $NS", "gap: ")
+	i.run(undo, "~configmap/discarded")
+	i.run("k get cm edited deleted -o jsonpath={..data.a}", "good good")
+}
