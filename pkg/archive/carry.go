@@ -178,3 +178,28 @@ func (h *Carried) Install(ctx context.Context, blobs Blobs) error {
 
 // Close removes the temporary file.
 func (h *Carried) Close() { h.spool.close() }
+
+// Copy copies a history that no server uses.
+func Copy(ctx context.Context, to, from Blobs) error {
+	c, err := read(ctx, from)
+	if err != nil {
+		return err
+	}
+	names := c.markNames()
+	for _, n := range c.notes {
+		names = append(names, n.name())
+	}
+	for _, s := range c.segments {
+		names = append(names, s.name())
+	}
+	for _, name := range names {
+		data, err := from.Get(ctx, name)
+		if err == nil {
+			err = to.Put(ctx, name, data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,9 +1,7 @@
 package store
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -19,6 +17,6 @@ func (s *Store) Purges(ctx context.Context) (all purge.List, err error) {
 			all = append(all, p)
 		}
 	}
-	slices.SortFunc(all, func(a, b purge.Purge) int { return cmp.Compare(a.Recorded, b.Recorded) })
+	all.Sort()
 	return all, err
 }

@@ -3,10 +3,13 @@ package restore
 import (
 	"context"
 	"io"
+	"os"
+	"path/filepath"
 
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -14,24 +17,41 @@ import (
 
 // carryHistory sets aside the part of the retained history that the restored data continues. It returns nil
 // if there is none. The history never stops a restore, so a failure only sets Result.HistoryLost.
-func (j *Job) carryHistory(ctx context.Context, from Source) (carried *archive.Carried) {
+func (j *Job) carryHistory(ctx context.Context, from Source, data archive.Data) (carried *archive.Carried) {
 	blobs := j.To.History()
 	if blobs == nil || !j.Replace || from.IsBlank() {
 		return nil
 	}
 	aside := snapshot.Aside{Beside: j.To.Directory()}
+	r := archive.Restore{Data: data, Taken: from.Time, Raised: j.Result.Revision, TempFile: aside.File}
+	if _, err := os.Stat(filepath.Join(from.Address, layout.Database)); err == nil { // a copy has the versions that its restore has discarded
+		r.Recent = func(compacted int64) archive.Data {
+			if data.State().Compacted > compacted {
+				return nil
+			}
+			return data
+		}
+		if carried, _ = archive.Carry(ctx, archive.InDirectory(from.Address), r); carried != nil {
+			return carried
+		}
+	}
 	var recent snapshot.Source
-	carried, j.Result.HistoryLost = archive.Carry(ctx, blobs, archive.Restore{
-		Data: from, Taken: from.Time, Raised: j.Result.Revision, TempFile: aside.File,
-		Recent: func(compacted int64) archive.Data {
+	r.Recent = func(compacted int64) archive.Data {
+		if recent == nil {
 			recent = j.recentVersions(ctx, from, compacted, aside)
-			return recent
-		},
-	})
+		}
+		return recent
+	}
+	carried, j.Result.HistoryLost = archive.Carry(ctx, blobs, r)
 	if recent != nil {
 		_ = recent.Close() // only read
 	}
 	return carried
+}
+
+// openReplaced opens the data that the job replaces. The command has already reported its problems.
+func (j *Job) openReplaced(ctx context.Context) (snapshot.Source, error) {
+	return j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, logrus.NewEntry(&logrus.Logger{Out: io.Discard}))
 }
 
 // recentVersions returns the versions from a compact revision on, or nil. Replaced data is often
@@ -44,9 +64,7 @@ func (j *Job) recentVersions(ctx context.Context, from Source, compacted int64, 
 		_ = src.Close() // only read
 		return false
 	}
-	silent := logrus.New()
-	silent.SetOutput(io.Discard)
-	if old, err := j.To.Source(ctx, aside, logrus.NewEntry(silent)); err == nil && usable(old) {
+	if old, err := j.openReplaced(ctx); err == nil && usable(old) {
 		return old
 	}
 	state, isLog := from.Source.(*continuous.Source)

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -32,14 +33,18 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 		return err
 	}
 	j.Result.Record.Revision = j.Result.Revision
-	src, sink, err := j.sink(from.Source)
+	data, purges, err := j.carryPurges(ctx, from)
+	if err != nil {
+		return err
+	}
+	src, sink, err := j.sink(from, data, purges)
 	if err != nil {
 		return err
 	}
 	if j.DryRun {
 		return transfer(src, sink)
 	}
-	history := j.carryHistory(ctx, from)
+	history := j.carryHistory(ctx, from, data)
 	if history != nil {
 		defer history.Close()
 		if !j.SeveralNodes() { // their logs must be identical
@@ -92,19 +97,22 @@ func (j *Job) identify(ctx context.Context, from Source) (err error) {
 	return err
 }
 
-// sink returns the part of src that is to be copied, and where to.
-func (j *Job) sink(src snapshot.Source) (snapshot.Source, *datalog.Sink, error) {
+// sink returns what is to be copied, and where to. src and purges are from carryPurges.
+func (j *Job) sink(from Source, src snapshot.Source, purges []eventlog.Record) (snapshot.Source, *datalog.Sink, error) {
 	target, err := j.Target()
 	if err != nil {
 		return nil, nil, err
 	}
-	if state, ok := src.(*continuous.Source); !ok {
+	if state, ok := from.Source.(*continuous.Source); !ok {
 		j.Result.Seed = continuous.SnapshotSeed(j.Config.ImportName, src.State().Revision)
-	} else if !j.WithoutAuth {
+	} else if !j.WithoutAuth && len(purges) == 0 { // the data equals the backup
 		target = state.Seeding(target, j.Config.ImportName, &j.Result.Seed)
 	}
 	if j.WithoutAuth {
 		src = withoutAuth{src}
+	}
+	if len(purges) > 0 {
+		src = extended{src, purges}
 	}
 	return src, datalog.NewSink(target, datalog.Options{BumpRevision: j.Result.Revision - src.State().Revision}), nil
 }

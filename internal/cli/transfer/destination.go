@@ -3,6 +3,7 @@ package transfer
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -38,6 +40,23 @@ func warnIfHistoryLost(cmd *cobra.Command, result restore.Result) {
 	if result.HistoryLost != nil {
 		cli.Warnf(cmd, "the retained history starts again: %v", result.HistoryLost)
 	}
+}
+
+func warnOfPurges(cmd *cobra.Command, lost purge.List) {
+	ranges := lost.Ranges()
+	if len(ranges) == 0 {
+		return
+	}
+	const maxNamed = 10
+	var names []string
+	for _, r := range ranges[:min(len(ranges), maxNamed)] {
+		names = append(names, printable.Line(r.From))
+	}
+	if len(ranges) > maxNamed {
+		names = append(names, fmt.Sprintf("and %d more", len(ranges)-maxNamed))
+	}
+	cli.Warnf(cmd, "the backup is from before a purge of %s, so purged values can become current again: "+
+		"after the restore, change those objects and purge them again", strings.Join(names, ", "))
 }
 
 func hasHistory(ctx context.Context, at cli.Location) bool {

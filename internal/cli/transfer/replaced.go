@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -63,7 +64,7 @@ func keptDir(at cli.Location, flags *cli.DataFlags) string {
 	return cli.Absolute(cmp.Or(at.Directory(), flags.Config.Server.DataDir, "."))
 }
 
-// keptName returns the path for keepCopy: a directory for the files, or else a snapshot.
+// keptName returns the path for keepCopy: a data directory, or else a snapshot, which has no history.
 func (old replaced) keptName(at cli.Location, flags *cli.DataFlags, files bool) string {
 	if files {
 		return restore.KeptName(keptDir(at, flags), old.Revision, "")
@@ -74,11 +75,16 @@ func (old replaced) keptName(at cli.Location, flags *cli.DataFlags, files bool) 
 // keepCopy copies data to a path from keptName, unless that takes the space that backup needs.
 func keepCopy(ctx context.Context, cmd *cobra.Command, data cli.Location, path string, backup snapshot.State) (err error) {
 	restore.RemoveUnfinished(filepath.Dir(path))
-	if filepath.Ext(path) == "" {
+	switch err = os.MkdirAll(filepath.Dir(path), 0o700); {
+	case err != nil:
+	case filepath.Ext(path) != "":
+		_, _, err = writeData(ctx, cmd, data, path, false, replacedLogger(cmd))
+	case data.Directory() == "":
+		defer data.StartWait(ctx).End()
+		err = copies.KeepDatabase(ctx, data.Data, path, replacedLogger(cmd))
+	default:
 		defer data.StartWait(ctx).End()
 		err = restore.KeepFiles(path)
-	} else if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
-		_, _, err = writeData(ctx, cmd, data, path, false, replacedLogger(cmd))
 	}
 	if backup.Bytes *= 2; err == nil && data.CheckSpace(backup) != nil { // pages can be half empty
 		return errors.Join(durable.ErrRoom, os.RemoveAll(path))

@@ -135,7 +135,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 		return running
 	}
 	if r.old.exists && !r.noCopy {
-		r.kept = r.old.keptName(r.to, r.DataFlags, r.to.Directory() != "")
+		r.kept = r.old.keptName(r.to, r.DataFlags, r.to.Directory() != "" || !r.DryRun && hasHistory(ctx, r.to))
 	}
 	if r.rejoin {
 		return r.emptyNode(ctx)
@@ -215,6 +215,9 @@ func (r *recovery) change(ctx context.Context, needs snapshot.State, replace fun
 func (r *recovery) write(ctx context.Context, b *chosen) error {
 	_, kept := restore.Kept(keptDir(r.to, r.DataFlags)) // an interrupted restore may have left nothing else
 	r.Replaced = max(r.old.Revision, kept)
+	if !r.canOpenOld() { // so the plan could not tell
+		warnOfPurges(r.cmd, r.LostPurges(ctx, b.Source))
+	}
 	err := r.Run(ctx, b.Source, func(src snapshot.Source, sink *datalog.Sink) error {
 		_, err := copyAll(ctx, r.cmd, src, sink, "restoring")
 		return err

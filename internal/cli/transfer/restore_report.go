@@ -41,8 +41,8 @@ func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 		say("Loses", r.losses(ctx, b))
 		switch history := hasHistory(ctx, r.to); {
 		case history && !r.reset && r.foreign == "":
-			say("History", "is kept up to the restored state")
-		case history && r.kept != "" && r.to.Directory() != "":
+			say("History", "is kept up to the restored state, as far as the backup has the same past")
+		case history && r.kept != "":
 			say("History", "starts again; log and undelete read the old one with --from=COPY")
 		case history:
 			say("History", "starts again; the old one is deleted")
@@ -58,6 +58,9 @@ func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 	}
 	if r.Replace {
 		warnIfAuthOff(r.cmd, r.old, r.selection != selection{}, b)
+	}
+	if r.canOpenOld() {
+		warnOfPurges(r.cmd, r.LostPurges(ctx, b.Source))
 	}
 	warnOfQuota(r.cmd, b.count, r.DataFlags.Config.Server.QuotaBackendBytes)
 }
@@ -92,14 +95,19 @@ func (r *recovery) concludeDryRun(b *chosen, running bool) error {
 	return nil
 }
 
+// canOpenOld reports whether the plan may read the replaced data. Opening damaged or crashed data could change it.
+func (r *recovery) canOpenOld() bool {
+	crashed := r.to.Directory() != "" && !layout.Lacks(r.to.Directory(), layout.Database+"-wal")
+	return r.old.exists && r.old.obstacle == "" && (!crashed || !r.DryRun)
+}
+
 // losses compares the keys, since the revisions say little about data that started empty or was restored.
 func (r *recovery) losses(ctx context.Context, b *chosen) string {
 	const unknown = "every write after that state"
 	if r.reset {
 		return "all keys, leases, users and roles"
 	}
-	crashed := r.to.Directory() != "" && !layout.Lacks(r.to.Directory(), layout.Database+"-wal")
-	if r.old.obstacle != "" || crashed && r.DryRun { // opening such data could change it
+	if !r.canOpenOld() {
 		return unknown
 	}
 	src, err := r.To.Source(ctx, r.to.TempDir(), replacedLogger(r.cmd))

@@ -186,6 +186,9 @@ func checkNotTenant(ctx context.Context, cmd *cobra.Command, job *restore.Job, b
 func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src restore.Source, from, to cli.Location) error {
 	var count *tally
 	var written *datalog.Sink
+	if !r.DryRun { // opening the old data could change it
+		warnOfPurges(cmd, r.LostPurges(ctx, src))
+	}
 	err := r.Run(ctx, src, func(kept snapshot.Source, sink *datalog.Sink) (err error) {
 		r.warnOfRevision(ctx, cmd, to)
 		into, verb := snapshot.Sink(sink), "restoring"

@@ -5,10 +5,13 @@
 package purge
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -74,8 +77,11 @@ func (p *Purge) key() []byte {
 // Decode parses a key that was written at a revision. It rejects what a client has put there, and
 // a purge that was copied to a store with lower revisions.
 func Decode(key, value []byte, revision int64) (p Purge, ok bool) {
+	if !bytes.HasPrefix(key, []byte(Prefix)) {
+		return p, false
+	}
 	var s stored
-	if json.Unmarshal(value, &s) != nil || s.Revision >= revision || len(s.Spared)%fingerprintBytes != 0 {
+	if json.Unmarshal(value, &s) != nil || len(s.Ranges) == 0 || s.Revision >= revision || len(s.Spared)%fingerprintBytes != 0 {
 		return p, false
 	}
 	p = Purge{Revision: s.Revision, Time: s.Time, Recorded: revision, spared: make(map[uint64]bool)}
@@ -96,6 +102,24 @@ func (l List) Covers(key string, revision int64) bool {
 	return slices.ContainsFunc(l, func(p Purge) bool {
 		return revision <= p.Revision && p.Ranges.Has(key) && !p.spared[fingerprint(key, revision)]
 	})
+}
+
+// Sort puts the newest last. A restore records several purges at one revision.
+func (l List) Sort() {
+	slices.SortFunc(l, func(a, b Purge) int {
+		return cmp.Or(cmp.Compare(a.Recorded, b.Recorded), cmp.Compare(a.Revision, b.Revision))
+	})
+}
+
+// Without returns copies of the purges that other data lacks.
+func (l List) Without(other List) (lost List) {
+	for _, p := range l {
+		if !slices.ContainsFunc(other, func(o Purge) bool { return o.Revision >= p.Revision && slices.Equal(o.Ranges, p.Ranges) }) {
+			p.spared = maps.Clone(p.spared)
+			lost = append(lost, p)
+		}
+	}
+	return lost
 }
 
 // Ranges returns the keys of all purges.
