@@ -51,7 +51,8 @@ func (r *Report) Unpurged(revision int64) (all []Problem, state PurgeState) {
 		switch p := n.Purge; {
 		case p != nil && p.Done >= revision:
 			for _, path := range slices.Sorted(maps.Keys(p.Copies)) {
-				add(PurgeBlocked, fmt.Sprintf("On %s, %s may still have purged values: %s.", n.Label(), path, p.Copies[path]), "Delete that copy.")
+				add(PurgeBlocked, fmt.Sprintf("On %s, %s may still have purged values: %s.", n.Label(), path, p.Copies[path]),
+					"Take what you need from that copy, and delete it.")
 			}
 		case r.shared() && (p == nil || !n.Serving): // the other instances erase the database
 		case !n.Serving:
@@ -123,5 +124,8 @@ func (r *Report) BeyondPurge() (places []string) {
 	if r.shared() {
 		places = append(places, cmp.Or(databaseRemains[r.Datastore], databaseRemains["mysql"]))
 	}
-	return append(places, "snapshots that were saved by hand, or before a move, import or reset, which never expire")
+	return append(places,
+		"snapshots that were saved by hand, or before a move, import or reset, which never expire",
+		"the watch cache of kube-apiserver, until it restarts",
+		"current objects, as in kubectl's last-applied-configuration annotation or a Helm release")
 }

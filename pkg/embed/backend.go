@@ -55,6 +55,7 @@ type backend struct {
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
 	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
+	purges    atomic.Value              // the purge.List that a generation has read last
 
 	endKeeping, endWorkers context.CancelFunc
 	keeping, workers       errgroup.Group

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/keelson-io/keelson/internal/backup/copies"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -46,8 +47,13 @@ func (g *generation) noticePurge(a store.Applied) {
 // runPurges removes purged values from this server's files, at its start and after each purge, until ctx ends.
 func (g *generation) runPurges(ctx context.Context) {
 	var state health.Purge
+	earlier, _ := g.backend.purges.Load().(purge.List)
 	for pause := firstPurgePause; ; {
-		purges, err := g.store.Purges(ctx)
+		purges, err := g.renewPurges(ctx, earlier)
+		if err == nil {
+			earlier = nil
+			g.backend.purges.Store(purges)
+		}
 		if newest := purges.Newest().Recorded; err == nil && newest > state.Done {
 			state.Recorded, state.Error = newest, ""
 			g.purged.Store(new(state))
@@ -74,6 +80,30 @@ func (g *generation) runPurges(ctx context.Context) {
 	}
 }
 
+// renewPurges returns the data's purges. It first records the earlier ones again that a shared database has lost.
+func (g *generation) renewPurges(ctx context.Context, earlier purge.List) (purge.List, error) {
+	ctx = auth.Internal(ctx)
+	revision, compacted := g.store.Revision()
+	purges, err := g.store.Purges(ctx)
+	lost := slices.DeleteFunc(earlier.Without(purges), func(p purge.Purge) bool { return p.Revision > compacted })
+	if err != nil || len(lost) == 0 || g.backend.node != nil {
+		return purges, err
+	}
+	for _, p := range lost {
+		current, err := g.store.ReadTxn(ctx, p.ListCurrent())
+		if err != nil {
+			return nil, err
+		}
+		p.SpareAll(current)
+		if _, err := g.store.Txn(ctx, p.Record(revision)); err != nil {
+			return nil, err
+		}
+		g.backend.log.WithField("first-key", p.Ranges[0].From).
+			Warn("the database had lost a purge, which applies again; if purged values are current again, change those objects and purge them again")
+	}
+	return g.store.Purges(ctx)
+}
+
 // erase carries out purges, and returns the copies of the data that may still have their values. It can be repeated.
 func (g *generation) erase(ctx context.Context, purges purge.List) (map[string]string, error) {
 	b := g.backend
@@ -90,7 +120,7 @@ func (g *generation) erase(ctx context.Context, purges purge.List) (map[string]s
 		err = history.Purge(ctx, purges)
 	}
 	err = cmp.Or(err, g.eraseLog(ctx, purges.Newest()))
-	return copies.Purge(ctx, g.copiesDir(), purges, g.isCurrent), err
+	return copies.Purge(ctx, g.copiesDir(), purges, g.lookUp), err
 }
 
 // copiesDir is where a restore keeps the data that it replaces; empty if the server does not know.
@@ -98,9 +128,28 @@ func (g *generation) copiesDir() string {
 	return cmp.Or(g.backend.set.place.Directory(), g.backend.set.DataDir)
 }
 
-func (g *generation) isCurrent(ctx context.Context, key, value []byte) (bool, error) {
-	resp, err := g.store.Range(auth.Internal(ctx), &pb.RangeRequest{Key: key, Serializable: true})
-	return len(resp.GetKvs()) == 1 && bytes.Equal(resp.Kvs[0].Value, value), err
+// lookUp implements copies.LookUp.
+func (g *generation) lookUp(ctx context.Context, key string) (served copies.Served, err error) {
+	ctx = auth.Internal(ctx)
+	resp, err := g.store.Range(ctx, &pb.RangeRequest{Key: []byte(key), Serializable: true})
+	if err != nil {
+		return served, err
+	}
+	if len(resp.Kvs) == 1 {
+		return copies.Served{Exists: true, Value: resp.Kvs[0].Value}, nil
+	}
+	err = g.store.QueryHistory(ctx, func(h *pack.History) error {
+		packs, err := h.Packs(0)
+		if err != nil {
+			return err
+		}
+		keys := pack.Ranges{{From: key, End: key + "\x00"}}
+		return pack.Scan(ctx, packs, keys, h.Log(keys), func(string, []pack.Version) error {
+			served.Deleted = true
+			return nil
+		})
+	})
+	return served, err
 }
 
 // eraseLog erases deleted records from a data directory. That reads the whole database, so a file records it.

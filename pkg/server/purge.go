@@ -1,9 +1,11 @@
 package server
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,6 +23,14 @@ import (
 type purgeServer struct {
 	*Server
 	historypb.UnsafePurgeServer
+
+	mu     sync.Mutex
+	recent []userPurge // those of the last hour, for admit; guarded by mu
+}
+
+type userPurge struct {
+	user string
+	time time.Time
 }
 
 // Purge compacts the store and records the purge, which each server then carries out. It uses
@@ -29,7 +39,8 @@ func (s *purgeServer) Purge(ctx context.Context, r *historypb.PurgeRequest) (*hi
 	if err := checkPurge(r); err != nil {
 		return nil, err
 	}
-	log := s.log.WithField("user", auth.UserOf(ctx)).WithField("remote-addr", addressOf(ctx))
+	user := auth.UserOf(ctx)
+	log := s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx))
 	ctx = auth.Internal(ctx)
 	kv := &kvServer{Server: s.Server}
 	for {
@@ -37,19 +48,14 @@ func (s *purgeServer) Purge(ctx context.Context, r *historypb.PurgeRequest) (*hi
 		if err != nil {
 			return nil, err
 		}
-		key, value := p.Encode()
-		if len(value) > maxPurgeBytes {
-			return nil, errPurgeTooLarge
+		if err := s.admit(ctx, user, p); err != nil {
+			return nil, err
 		}
 		_, err = callInternal(ctx, s.Server, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{Revision: p.Revision}, kv.Compact)
 		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) {
 			return nil, err
 		}
-		resp, err := callInternal(ctx, s.Server, pb.KV_Txn_FullMethodName, &pb.TxnRequest{
-			// A concurrent purge of the same keys may cover more.
-			Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_ModRevision{ModRevision: p.Revision + 1}}},
-			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value}}}},
-		}, kv.Txn)
+		resp, err := callInternal(ctx, s.Server, pb.KV_Txn_FullMethodName, p.Record(p.Revision), kv.Txn)
 		if err != nil {
 			return nil, err
 		}
@@ -60,10 +66,50 @@ func (s *purgeServer) Purge(ctx context.Context, r *historypb.PurgeRequest) (*hi
 	}
 }
 
-// maxPurgeBytes is enough for 90,000 current keys.
-const maxPurgeBytes = 1 << 20
+const (
+	maxPurgeBytes = 1 << 20 // enough for 90,000 current keys
+	purgesPerHour = 10
+)
 
-var errPurgeTooLarge = status.Error(codes.InvalidArgument, "keelson: too many keys for one purge: select one type or namespace at a time")
+var (
+	errPurgeTooLarge = status.Error(codes.InvalidArgument, "keelson: too many keys for one purge: select one type or namespace at a time")
+	errPurgesFull    = status.Error(codes.FailedPrecondition, "keelson: too many purges are recorded: only the root role may add more")
+	errPurgeRate     = status.Errorf(codes.FailedPrecondition, "keelson: only the root role may purge over %d times an hour", purgesPerHour)
+)
+
+// admit limits users without the root role. A purge defragments every server, and its record counts toward no user's quota.
+func (s *purgeServer) admit(ctx context.Context, user string, p *purge.Purge) error {
+	key, value := p.Encode()
+	size := len(value)
+	if size > maxPurgeBytes {
+		return errPurgeTooLarge
+	}
+	if now := s.data.Newest().Store.Auth(); !now.Enabled() || now.HasRole(user, auth.Root) {
+		return nil
+	}
+	list := &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(purge.Prefix), RangeEnd: []byte(purge.PrefixEnd)}}
+	recorded, err := callStore(ctx, s.data, Store.ReadTxn, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: list}}})
+	if err != nil {
+		return toStatus(ctx, err)
+	}
+	for _, kv := range recorded.Responses[0].GetResponseRange().GetKvs() {
+		if !bytes.Equal(kv.Key, key) {
+			size += len(kv.Value)
+		}
+	}
+	if size > maxPurgeBytes {
+		return errPurgesFull
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recent = slices.DeleteFunc(s.recent, func(u userPurge) bool { return p.Time.Sub(u.time) >= time.Hour })
+	own := slices.DeleteFunc(slices.Clone(s.recent), func(u userPurge) bool { return u.user != user })
+	if len(own) >= purgesPerHour {
+		return errPurgeRate
+	}
+	s.recent = append(s.recent, userPurge{user, p.Time})
+	return nil
+}
 
 // planPurge returns the purge that spares the current versions.
 func (s *Server) planPurge(ctx context.Context, r *historypb.PurgeRequest) (*purge.Purge, error) {
@@ -71,21 +117,12 @@ func (s *Server) planPurge(ctx context.Context, r *historypb.PurgeRequest) (*pur
 		return nil, err
 	}
 	p := &purge.Purge{Ranges: history.RangesOf(r.Ranges), Time: time.Now()}
-	list := new(pb.TxnRequest)
-	for _, keys := range p.Ranges {
-		get := &pb.RangeRequest{Key: []byte(keys.From), RangeEnd: []byte(cmp.Or(keys.End, "\x00")), KeysOnly: true}
-		list.Success = append(list.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
-	}
-	current, err := callStore(ctx, s.data, Store.ReadTxn, list)
+	current, err := callStore(ctx, s.data, Store.ReadTxn, p.ListCurrent())
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}
 	p.Revision = current.Header.Revision
-	for _, part := range current.Responses {
-		for _, kv := range part.GetResponseRange().GetKvs() {
-			p.Spare(string(kv.Key), kv.ModRevision)
-		}
-	}
+	p.SpareAll(current)
 	return p, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -33,7 +34,9 @@ func TestHistoryModel(t *testing.T) {
 			t.Parallel()
 			m := newHistoryModel(t, kind)
 			m.start(m.servers...)
-			incidents := map[string]func(){"kill": m.kill, "purge": m.purge, "restore": m.goBack, "undo a restore": m.goBackAndForth}
+			incidents := map[string]func(){
+				"kill": m.kill, "purge": m.purge, "restore": m.goBack, "undo a restore": m.goBackAndForth, "restore a discarded state": m.revive,
+			}
 			if kind == threeNodes {
 				incidents["replace"] = m.replaceAll
 			} else {
@@ -195,11 +198,12 @@ func (m *historyModel) snapshot() (file string, l timeline) {
 	return file, m.clone()
 }
 
-func (m *historyModel) restoreTo(file string, l timeline) {
+func (m *historyModel) restoreTo(file string, l timeline) (kept string) {
 	m.check(m.servers[0])
 	m.awaitStatus(m.servers[0], "part of the history", false)
-	m.restore(file)
+	kept = m.restore(file)
 	m.continueFrom(l)
+	return kept
 }
 
 func (m *historyModel) goBack() {
@@ -208,8 +212,20 @@ func (m *historyModel) goBack() {
 	m.restoreTo(file, l)
 }
 
-// goBackAndForth returns to a discarded timeline, whose compacted versions the first restore has dropped.
+// goBackAndForth undoes a restore, which brings back every version.
 func (m *historyModel) goBackAndForth() {
+	file, earlier := m.snapshot()
+	m.write("k0", "only in the history")
+	m.compact(m.write("k0", ""))
+	m.work()
+	later := m.clone()
+	kept := m.restoreTo(file, earlier)
+	m.work()
+	m.restoreTo(kept, later)
+}
+
+// revive restores a snapshot of a discarded timeline, whose compacted versions the first restore has dropped.
+func (m *historyModel) revive() {
 	earlierFile, earlier := m.snapshot()
 	m.work()
 	laterFile, later := m.snapshot()
@@ -395,7 +411,27 @@ func TestHistoryOnNoNode(t *testing.T) {
 	m.awaitStatus(m.servers[0], "n0: no running node has", true)
 }
 
-// TestLowerRetention: status names the longest retention, until no running server has it.
+// TestPurgeSurvivesFailover: the database loses a purge under its running servers.
+func TestPurgeSurvivesFailover(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	m := newHistoryModel(t, "PostgreSQL")
+	m.start(m.servers...)
+	m.write("db", "leaked")
+	m.write("db", "rotated")
+	run := func(args ...string) string {
+		return m.keelson(append(args, "cm/db", "-n", "shop", "--endpoints", m.servers[0].endpoint)...)
+	}
+	m.loseWrites(func() {
+		m.write("db", "lost")
+		run("purge", "--yes")
+	})
+	harness.Eventually(t, "the purge applies again", func() bool { return strings.Contains(run("log"), "1 version purged") })
+	m.compact(m.write("db", "later"))
+	run("get", "--revision=3") // it was current again, so it stays
+}
+
+// TestLowerRetention: all servers keep the longest retention, until no running server has it.
 func TestLowerRetention(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -407,9 +443,11 @@ func TestLowerRetention(t *testing.T) {
 			m.write("leaked", "secret")
 			m.write("leaked", "")
 			m.compact(m.write("other", "1"))
+			m.check(m.servers...)
+			time.Sleep(3 * time.Second) // the lower retention would drop these versions
 			for _, x := range m.servers {
 				m.awaitStatus(m.servers[0], "kept for 24 h", true)
-				m.check(x)
+				m.check(m.servers...)
 				m.stop(x)
 				x.flags = []string{"--history-retention=2s"}
 				m.start(x)
@@ -423,4 +461,21 @@ func TestLowerRetention(t *testing.T) {
 			m.awaitStatus(m.servers[0], "kept for 2 s", true)
 		})
 	}
+}
+
+// TestNewNodeWithLowerRetention: a node that has never had the longer retention adopts it.
+func TestNewNodeWithLowerRetention(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	m := newHistoryModel(t, threeNodes)
+	m.start(m.servers...)
+	m.write("key", "1")
+	m.compact(m.write("key", "2"))
+	m.check(m.servers...)
+	fresh := m.servers[2]
+	fresh.flags = []string{"--history-retention=1s"}
+	m.replace(fresh)
+	harness.Eventually(t, "it adopts the retention", func() bool { return strings.Contains(string(fresh.Log()), "the longest retention") })
+	m.compact(m.write("key", "3"))
+	m.check(fresh)
 }

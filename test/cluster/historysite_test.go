@@ -145,16 +145,20 @@ func (s *site) awaitStatus(x *siteServer, text string, has bool) {
 	})
 }
 
-func (s *site) restore(snapshot string) {
+// restore returns the copy of the replaced data.
+func (s *site) restore(snapshot string) (kept string) {
 	s.t.Helper()
 	s.stop(s.servers...)
-	s.t.Log(s.keelson(append([]string{"restore", snapshot, "--yes"}, s.servers[0].settings...)...))
+	out := s.keelson(append([]string{"restore", snapshot, "--yes"}, s.servers[0].settings...)...)
+	s.t.Log(out)
 	for _, x := range s.servers[1:] {
 		if s.database == nil {
 			s.keelson(append([]string{"restore", "--rejoin", "--yes"}, x.settings...)...)
 		}
 	}
 	s.start(s.servers...)
+	_, rest, _ := strings.Cut(out, "Copy:")
+	return strings.Fields(rest)[0]
 }
 
 // loseWrites loses the writes of a function. A shared database goes back under its running servers, as in a

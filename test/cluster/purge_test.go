@@ -185,6 +185,7 @@ func TestPurgeUnderLoad(t *testing.T) {
 		acknowledged <- keys
 	}()
 	for _, x := range c.nodes {
+		putValue(t, x.client, "/secret", x.name)
 		says(t, 0, "purge /secret --yes --from="+x.Endpoint, "Purged")
 		x.Restart()
 		c.serve("the restart of "+x.name, c.nodes...)

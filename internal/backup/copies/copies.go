@@ -1,13 +1,14 @@
-// Package copies removes purged values from the copies of the data that restores have set aside.
+// Package copies maintains the copies of the data that restores set aside.
 //
 // A copy's revisions may be those of a discarded timeline, so they decide nothing. A purge applies to the
-// copies that are older than it, and removes each value of its keys that differs from the current one.
+// copies that are older than it, and brings its keys to their current state there (filter.go).
 // Newer copies stay as they are: the purge may have arrived with another store's backup.
 package copies
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
@@ -31,11 +33,17 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-// IsCurrent reports whether the served data has this value now.
-type IsCurrent func(ctx context.Context, key, value []byte) (bool, error)
+// Served is the state of a key in the served data. It is zero if that has no version of the key.
+type Served struct {
+	Exists, Deleted bool
+	Value           []byte
+}
+
+// LookUp returns the current state of a key.
+type LookUp func(ctx context.Context, key string) (Served, error)
 
 // Purge rewrites the copies in dir. It returns those that may still have purged values, with the reason.
-func Purge(ctx context.Context, dir string, purges purge.List, isCurrent IsCurrent) (left map[string]string) {
+func Purge(ctx context.Context, dir string, purges purge.List, lookUp LookUp) (left map[string]string) {
 	if dir == "" {
 		return nil
 	}
@@ -46,7 +54,7 @@ func Purge(ctx context.Context, dir string, purges purge.List, isCurrent IsCurre
 	restore.RemoveUnfinished(dir)
 	kept, _ := restore.Kept(dir)
 	for _, path := range kept {
-		if err := purgeCopy(ctx, path, purges, isCurrent); err != nil {
+		if err := purgeCopy(ctx, path, purges, lookUp); err != nil {
 			left[path] = err.Error()
 		}
 	}
@@ -63,14 +71,14 @@ var errNewer = errors.New("it was set aside after the purge, but its data is old
 
 // pending returns the purges to apply to a copy with this date and revision.
 func pending(purges purge.List, date time.Time, revision int64) (purge.List, error) {
-	if newest := purges.Newest(); date.After(newest.Time) && revision < newest.Recorded {
+	if newest := purges.Newest(); date.After(newest.Time) && revision <= newest.Revision {
 		return nil, errNewer
 	}
 	return slices.DeleteFunc(slices.Clone(purges), func(p purge.Purge) bool { return !p.Time.After(date) }), nil
 }
 
 // purgeCopy dates the copy like the newest purge when it is done.
-func purgeCopy(ctx context.Context, path string, all purge.List, isCurrent IsCurrent) error {
+func purgeCopy(ctx context.Context, path string, all purge.List, lookUp LookUp) error {
 	stamp, date, err := dateOf(path)
 	if err != nil {
 		return err
@@ -83,8 +91,13 @@ func purgeCopy(ctx context.Context, path string, all purge.List, isCurrent IsCur
 	if stamp == path {
 		rewrite = rewriteSnapshot
 	}
-	if err := rewrite(ctx, path, &filter{keys: purges.Ranges(), isCurrent: isCurrent}); err != nil {
+	f := &filter{purges: purges, lookUp: lookUp}
+	if err := rewrite(ctx, path, f); err != nil {
 		return err
+	}
+	if len(f.spared) > 0 { // it keeps its date, so that these purges remain pending
+		count := english.Plural(len(f.spared), "selected object", "")
+		return errors.Join(fmt.Errorf("it keeps %s that the store lacks, such as %s", count, f.spared[0]), os.Chtimes(stamp, time.Time{}, date))
 	}
 	return os.Chtimes(stamp, time.Time{}, all.Newest().Time)
 }
@@ -146,5 +159,5 @@ func rewriteDirectory(ctx context.Context, path string, f *filter) error {
 		return err
 	}
 	history := archive.New(archive.InDirectory(path), archive.Options{Logger: quiet})
-	return history.Purge(ctx, purge.List{{Ranges: f.keys, Revision: math.MaxInt64}})
+	return history.Purge(ctx, purge.List{{Ranges: f.purges.Ranges(), Revision: math.MaxInt64}})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestPending(t *testing.T) {
-	purges := purge.List{{Time: time.Unix(10, 0), Recorded: 100}, {Time: time.Unix(20, 0), Recorded: 200}}
+	purges := purge.List{{Time: time.Unix(10, 0), Revision: 99}, {Time: time.Unix(20, 0), Revision: 199}}
 	for name, c := range map[string]struct {
 		date, revision int64
 		want           int

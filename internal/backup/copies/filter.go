@@ -1,27 +1,30 @@
 package copies
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/space"
 )
 
-// filter is a Source with markers in place of purged values. One more revision deletes the keys
-// that end with a marker, since kube-apiserver cannot list a resource that has one.
+// filter is a Source with markers in place of purged values. kube-apiserver cannot list a resource that has a
+// marker, so one more revision gives the keys that end with one their served state.
 type filter struct {
 	snapshot.Source
-	keys      pack.Ranges
-	isCurrent IsCurrent
+	purges purge.List
+	lookUp LookUp
 
-	purged  map[eventlog.Revision]bool
-	deleted map[string]bool
+	purged map[eventlog.Revision]bool
+	added  []eventlog.Record
+	spared []string // keep their last value: the user has neither named them nor seen them in the plan
 }
 
 // copy writes the filtered src to a sink on the disk of dir, and closes src.
@@ -30,30 +33,63 @@ func (f *filter) copy(ctx context.Context, to snapshot.Sink, src snapshot.Source
 	if err := durable.CheckRoom(dir, 2*src.State().Bytes, space.Spare(dir)); err != nil { // pages can be half empty
 		return err
 	}
-	f.Source, f.purged, f.deleted = src, make(map[eventlog.Revision]bool), make(map[string]bool)
-	err = src.Records(ctx, func(r *eventlog.Record) error {
-		delete(f.deleted, string(r.Key))
-		if r.Kind != eventlog.KindPut || !f.keys.Has(string(r.Key)) {
+	f.Source, f.purged = src, make(map[eventlog.Revision]bool)
+	if err := f.plan(ctx); err != nil {
+		return err
+	}
+	_, err = snapshot.Copy(ctx, to, f, nil)
+	return err
+}
+
+// plan sets purged, added and spared.
+func (f *filter) plan(ctx context.Context) error {
+	keys, last := f.purges.Ranges(), make(map[string]eventlog.Record) // without keys and values
+	err := f.Source.Records(ctx, func(r *eventlog.Record) error {
+		delete(last, string(r.Key))
+		if r.Kind != eventlog.KindPut || !keys.Has(string(r.Key)) {
 			return nil
 		}
-		current, err := f.isCurrent(ctx, r.Key, r.Value)
-		if !current {
-			f.purged[r.Revision], f.deleted[string(r.Key)] = true, true
+		served, err := f.lookUp(ctx, string(r.Key))
+		if !served.Exists || !bytes.Equal(served.Value, r.Value) {
+			f.purged[r.Revision] = true
+			last[string(r.Key)] = eventlog.Record{Revision: r.Revision, CreateRevision: r.CreateRevision, Version: r.Version, Lease: r.Lease}
 		}
 		return err
 	})
-	if err == nil {
-		_, err = snapshot.Copy(ctx, to, f, nil)
+	if err != nil {
+		return err
 	}
-	return err
+	for _, key := range slices.Sorted(maps.Keys(last)) {
+		r := last[key]
+		switch served, err := f.lookUp(ctx, key); {
+		case err != nil:
+			return err
+		case served.Exists:
+			r.Kind, r.Value, r.Version = eventlog.KindPut, served.Value, r.Version+1
+		case served.Deleted, f.named(key):
+			r = eventlog.Record{Kind: eventlog.KindDelete}
+		default:
+			delete(f.purged, r.Revision)
+			f.spared = append(f.spared, key)
+			continue
+		}
+		r.Key, r.Revision = []byte(key), eventlog.Revision{Main: f.Source.State().Revision + 1, Sub: int64(len(f.added))}
+		f.added = append(f.added, r)
+	}
+	return nil
+}
+
+func (f *filter) named(key string) bool {
+	only := pack.Range{From: key, End: key + "\x00"}
+	return slices.ContainsFunc(f.purges, func(p purge.Purge) bool { return slices.Contains(p.Ranges, only) })
 }
 
 // State implements snapshot.Source.
 func (f *filter) State() snapshot.State {
 	state := f.Source.State()
-	if len(f.deleted) > 0 {
+	if len(f.added) > 0 {
 		state.Revision++
-		state.Records += int64(len(f.deleted))
+		state.Records += int64(len(f.added))
 	}
 	return state
 }
@@ -67,10 +103,8 @@ func (f *filter) Records(ctx context.Context, fn func(*eventlog.Record) error) e
 		}
 		return fn(r)
 	})
-	for i, key := range slices.Sorted(maps.Keys(f.deleted)) {
-		if err == nil {
-			err = fn(&eventlog.Record{Kind: eventlog.KindDelete, Key: []byte(key), Revision: eventlog.Revision{Main: f.State().Revision, Sub: int64(i)}})
-		}
+	for i := 0; i < len(f.added) && err == nil; i++ {
+		err = fn(&f.added[i])
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,6 +21,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -40,9 +42,10 @@ const purgeExamples = `  keelson purge secret/db -n shop --dry-run
 
 // purger is one run of the command.
 type purger struct {
-	cmd         *cobra.Command
-	flags       *source.Flags
-	dryRun, yes bool
+	cmd            *cobra.Command
+	flags          *source.Flags
+	dryRun, yes    bool
+	ignoreNotFound bool
 }
 
 func newPurge(environ []string) *cobra.Command {
@@ -61,6 +64,7 @@ func newPurge(environ []string) *cobra.Command {
 	p := &purger{cmd: cmd}
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "print the plan, and change nothing")
 	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&p.ignoreNotFound, "ignore-not-found", false, "also purge objects of which the store shows no version")
 	p.flags = source.AddServerFlags(cmd, environ)
 	cmd.RunE = retrying(p.run)
 	return cmd
@@ -80,13 +84,18 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 	if err != nil {
 		return err
 	}
+	if len(plan.Unknown) > 0 && !p.ignoreNotFound {
+		return objects.ErrNotStored.Errorf("nothing was changed: not found: %s%s\n"+
+			"If the name is right, add --ignore-not-found to erase its remains in files and copies",
+			escape(strings.Join(plan.Unknown, ", ")), namespaceHint(p.cmd, what))
+	}
 	prober := &probe.Prober{Config: p.flags.Access.ClientConfig(false), Timeout: 20 * time.Second}
 	prober.Config.Endpoints = session.Endpoints()
 	report, err := prober.Report(ctx)
 	if err != nil {
 		return err
 	}
-	printPurgePlan(p.cmd, plan, report, namespaceHint(p.cmd, what))
+	printPurgePlan(p.cmd, plan, report)
 	if p.dryRun {
 		cli.Printf(p.cmd, "Dry run: nothing was changed.")
 		return nil
@@ -129,6 +138,8 @@ func recordPurge(ctx context.Context, session *source.Session, ranges []past.Ran
 		return recorded.Revision, nil
 	case codes.Unimplemented:
 		return 0, errors.New("nothing was changed: this server cannot purge; name a keelson of this release with --from")
+	case codes.FailedPrecondition:
+		return 0, fmt.Errorf("nothing was changed: %s", strings.TrimPrefix(status.Convert(err).Message(), "keelson: "))
 	case codes.PermissionDenied:
 		return 0, fmt.Errorf("nothing was changed: a purge needs write permission on all selected keys: %w", rpctypes.Error(err))
 	}

@@ -11,9 +11,12 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/objects"
 )
 
-func printPurgePlan(cmd *cobra.Command, plan *objects.PurgePlan, report *health.Report, hint string) {
+func printPurgePlan(cmd *cobra.Command, plan *objects.PurgePlan, report *health.Report) {
+	for _, name := range plan.Unreadable {
+		cli.Warnf(cmd, "you may not read %s, so its name cannot be checked", escape(name))
+	}
 	for _, name := range plan.Unknown {
-		cli.Warnf(cmd, "no version of %s is visible, so only remains in files can be erased: check the name%s", escape(name), hint)
+		cli.Printf(cmd, "purge  %s: not found; only its remains in files and copies are erased", escape(name))
 	}
 	for _, title := range slices.Sorted(maps.Keys(plan.Objects)) {
 		o, rest := plan.Objects[title], "it is deleted, and cannot be undeleted afterwards"
@@ -22,8 +25,7 @@ func printPurgePlan(cmd *cobra.Command, plan *objects.PurgePlan, report *health.
 		}
 		cli.Printf(cmd, "purge  %s: %s; %s", title, objects.Count(o.Past, "past version", "past versions"), rest)
 	}
-	cli.Printf(cmd, "\nA purge compacts the store. Copies that restores have set aside lose the selected objects, unless they have the current version.")
-	cli.Printf(cmd, "That includes objects that exist ONLY in such a copy, which are not listed here.")
+	cli.Printf(cmd, "\nA purge compacts the store. In the copies that restores have set aside, these objects get their current state.")
 	if via := report.Node(report.Via); via != nil && via.Archive == nil {
 		cli.Printf(cmd, "The history is off, so the compaction also removes the past versions of all other objects.")
 	}

@@ -6,11 +6,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 )
 
 const leaked = "TEVBS0VELVZBTFVF"
@@ -53,15 +56,22 @@ func TestPurge(t *testing.T) {
 	s.Remove("/registry/secrets/shop/gone") // revision 9
 
 	prints(t, clitest.ExitOK, "purge secret db gone --dry-run"+from, "secret/db -n shop: 1 past version; the current version stays", "cannot be undeleted",
-		backups+"/log, where they expire in about 3 days", backups+", where they expire in about 5 h")
+		backups+"/log, where they expire in about 3 days", backups+", where they expire in about 5 h", "watch cache", "last-applied")
 	prints(t, clitest.ExitUsage, "purge secret/db"+from, "add --yes")
 	prints(t, clitest.ExitUsage, "purge --yes"+from, "name an object")
 	prints(t, clitest.ExitUsage, "purge secrets -l a=b --yes"+from, "does not select by labels")
 	prints(t, clitest.ExitUsage, "purge secrets --yes --from="+w.Dir+"/data", "needs a running server")
-	prints(t, clitest.ExitOK, "purge secret/typo --yes"+from, "check the name")
+	for _, typo := range []string{
+		"secret db typo -n shop", "secret/db", "secrets", "secret/typo -A", "/registy/", "secret/db -n shop --etcd-prefix=/x",
+	} {
+		prints(t, clitest.ExitFailed, "purge --yes --from="+w.Endpoint+" "+typo, "not found", "~Purged", "~recorded")
+	}
+	prints(t, clitest.ExitOK, "purge secret/typo --yes --ignore-not-found"+from, "Purged.")
 	prints(t, clitest.ExitOK, "get secret/db --show-secrets --revision=5"+from, leaked)
 
-	prints(t, clitest.ExitOK, "purge secret db gone --yes"+from, "Purged.")
+	for range 2 {
+		prints(t, clitest.ExitOK, "purge secret db gone --yes"+from, "Purged.")
+	}
 	prints(t, clitest.ExitOK, "log secrets"+from, "1 version purged", "the version before it was purged", "deleted")
 	prints(t, clitest.ExitFailed, "get secret/db --show-secrets --revision=5"+from, "were purged", "~"+leaked)
 	prints(t, clitest.ExitUsage, "diff secret/db --revision=5"+from, "were purged")
@@ -96,7 +106,7 @@ func TestPurgeNeedsWritePermission(t *testing.T) {
 		prints(t, clitest.ExitFailed, "purge "+keys+app, "needs write permission")
 	}
 	prints(t, clitest.ExitOK, "get /app/a"+root, leaked)
-	prints(t, clitest.ExitOK, "purge /app/ /other/a"+app, "Purged.")
+	prints(t, clitest.ExitOK, "purge /app/ /other/a"+app, "Purged.", "name cannot be checked")
 	prints(t, clitest.ExitFailed, "get /app/a /other/a"+root, "/app/a is left out", "/other/a is left out")
 	prints(t, clitest.ExitOK, "get /shared/a"+root, leaked)
 }
@@ -129,7 +139,7 @@ func TestPurgeCopies(t *testing.T) {
 			w.Restart(t, "--history-retention=1h")
 			putSecret(s, "shop/db", "bmV3")
 
-			prints(t, clitest.ExitFailed, "purge secrets --yes"+from, damaged+" may still have purged values", "Delete that copy.", "~"+c.kept)
+			prints(t, clitest.ExitFailed, "purge secrets --yes"+from, damaged+" may still have purged values", "and delete it.", "~"+c.kept)
 			clitest.Settles(t, clitest.ExitOK, w.Status, damaged)
 			testaid.Must(t, os.Remove(damaged))
 			clitest.Settles(t, clitest.ExitOK, w.Status, "~purged")
@@ -141,8 +151,88 @@ func TestPurgeCopies(t *testing.T) {
 			prints(t, clitest.ExitFailed, "get secret/db -n shop --show-secrets --revision=3 --from="+kept, "~"+leaked)
 			prints(t, clitest.ExitOK, "restore --yes "+kept+" --data-dir="+data)
 			prints(t, clitest.ExitOK, "get /only-in-copy --from="+data, "precious")
-			prints(t, clitest.ExitOK, "get secrets -n shop -o name --from="+data, "secret/same", "~secret/db")
+			prints(t, clitest.ExitOK, "get secrets -n shop -o yaml --show-secrets --from="+data, "c2FtZQ==", "bmV3")
+			prints(t, clitest.ExitOK, "get secret/same -n shop --revision=2 --from="+data)
 			prints(t, clitest.ExitOK, "check --data-dir="+data)
 		})
 	}
+}
+
+// TestPurgeSparesUnlistedObjects: a copy loses only the objects that the plan lists or the user names.
+func TestPurgeSparesUnlistedObjects(t *testing.T) {
+	t.Parallel()
+	w, s := withHistory(t)
+	data, from := w.Dir+"/data", " --from="+w.Endpoint
+	putSecret(s, "shop/gone", leaked)
+	backup := s.Save(t.TempDir(), 2, 1)
+	putSecret(s, "shop/unlisted", leaked)
+	putSecret(s, "shop/unlisted", "b25seQ==")
+	w.Stop(syscall.SIGTERM)
+	prints(t, clitest.ExitOK, "restore --yes "+backup+" --data-dir="+data)
+	w.Restart(t, "--history-retention=1h")
+	s.Remove("/registry/secrets/shop/gone")
+
+	prints(t, clitest.ExitFailed, "purge secrets -A --yes"+from, "1 selected object that the store lacks", "shop/unlisted")
+	if found := filesWithLeak(t, data); found != "" {
+		t.Errorf("the value remains in:\n%s", found)
+	}
+	inCopy := "get secrets -A -o yaml --show-secrets --from=" + data + "/before-restore-4"
+	prints(t, clitest.ExitOK, inCopy, "b25seQ==", "~gone")
+	prints(t, clitest.ExitOK, "purge secret/unlisted -n shop --ignore-not-found --yes"+from, "Purged.")
+	prints(t, clitest.ExitOK, inCopy, "~b25seQ==")
+}
+
+// TestPurgeSurvivesRestore: past versions stay purged, and the restore warns of those that become current again.
+func TestPurgeSurvivesRestore(t *testing.T) {
+	t.Parallel()
+	for _, restore := range []string{"restore --yes SNAPSHOT", "restore --yes LOG --revision=5", "snapshot restore --force LOG --revision=5"} {
+		t.Run(restore, func(t *testing.T) {
+			t.Parallel()
+			log := t.TempDir()
+			w, s := withHistory(t, "--continuous-backup="+log)
+			data, from := w.Dir+"/data", " -n shop --from="+w.Endpoint
+			putSecret(s, "shop/db", "Zmlyc3Q=")
+			prints(t, clitest.ExitOK, "purge secret/db --yes"+from) // the backup has an earlier purge of the same key
+			nodetest.AwaitShipped(t, log, 3)
+			putSecret(s, "shop/db", leaked)
+			putSecret(s, "shop/db", "YmFjaw==")
+			nodetest.AwaitShipped(t, log, 5)
+			restore := strings.NewReplacer("SNAPSHOT", s.Save(t.TempDir(), 5, 1), "LOG", log).Replace(restore)
+			putSecret(s, "shop/db", "bmV3")
+			prints(t, clitest.ExitOK, "purge secret/db --yes"+from)
+			w.Stop(syscall.SIGTERM)
+			for range 2 {
+				prints(t, clitest.ExitOK, restore+" --data-dir="+data, "a purge of /registry/secrets/shop/db", "purge them again")
+			}
+			if found := filesWithLeak(t, data); found != "" {
+				t.Errorf("the value is back in:\n%s", found)
+			}
+			prints(t, clitest.ExitOK, "check --data-dir="+data)
+			w.Restart(t, "--history-retention=1h")
+			prints(t, clitest.ExitFailed, "get secret/db --revision=4"+from, "were purged")
+
+			putSecret(s, "shop/db", "bmV3")
+			s.CompactAll()
+			prints(t, clitest.ExitOK, "get secret/db --show-secrets --revision=5"+from, "YmFjaw==")
+			prints(t, clitest.ExitOK, "purge secret/db --yes"+from, "Purged.")
+			prints(t, clitest.ExitFailed, "get secret/db --revision=5"+from, "were purged")
+		})
+	}
+}
+
+// TestPurgeLimits: only the root role may purge at any rate, and record any number of purges.
+func TestPurgeLimits(t *testing.T) {
+	t.Parallel()
+	w, s := withHistory(t)
+	s.Set("/app/a", "")
+	s.Set("/app/b", "")
+	s.Set(purge.Prefix+"filler", strings.Repeat("x", 1<<20-200))
+	clitest.AddUsers(t, s.Client)
+	app, root := " --yes --user=app:secret --from="+w.Endpoint, " --yes --user=root:secret --from="+w.Endpoint
+	for range 10 {
+		prints(t, clitest.ExitOK, "purge /app/a"+app)
+	}
+	prints(t, clitest.ExitFailed, "purge /app/a"+app, "nothing was changed", "10 times an hour")
+	prints(t, clitest.ExitFailed, "purge /app/b"+app, "too many purges are recorded")
+	prints(t, clitest.ExitOK, "purge /app/b"+root, "Purged.")
 }

@@ -9,9 +9,10 @@ import (
 
 // PurgePlan says what a purge would remove.
 type PurgePlan struct {
-	Ranges  []past.Range
-	Objects map[string]PurgedObject // by title
-	Unknown []string                // the targets without a visible version; files may still have one
+	Ranges     []past.Range
+	Objects    map[string]PurgedObject // by title
+	Unknown    []string                // the targets without a visible version; files may still have one
+	Unreadable []string                // the targets that the user may not read
 }
 
 // PurgedObject is an object in a PurgePlan.
@@ -33,6 +34,8 @@ func (o *Store) PlanPurge(ctx context.Context, what Targets) (*PurgePlan, error)
 		case len(found) > 0:
 		case t.Match != nil:
 			return nil, ErrNotStored.Errorf("not found: %s", cmp.Or(t.Label, "objects in the namespace "+o.Namespace))
+		case Denied(err):
+			plan.Unreadable = append(plan.Unreadable, name)
 		default:
 			plan.Unknown = append(plan.Unknown, name)
 		}
