@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
@@ -120,6 +121,9 @@ func TestAnonymousContainer(t *testing.T) {
 	w.replace(s.place, "")
 	if _, _, err := w.start(s); advice.CodeOf(err) != service.ErrForeign {
 		t.Fatalf("the start ends with %v", err)
+	}
+	if _, refusal, _ := clitest.Run(t, nil, append([]string{"reset", "--yes"}, w.flags(s, 0)...)...); !strings.Contains(refusal, "first set") {
+		t.Fatalf("the reset says %q", refusal)
 	}
 	w.newMachine(s)
 	w.recover(s, "restore")

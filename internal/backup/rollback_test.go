@@ -3,8 +3,11 @@ package backup_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -79,4 +82,42 @@ func TestRollback(t *testing.T) {
 			w.Errorf("it serves %q, not one of %q", got, later)
 		}
 	})
+}
+
+// TestRollbackUnderRunningServer: the server raises the revision by itself, which must not hide the later snapshot.
+func TestRollbackUnderRunningServer(t *testing.T) {
+	tier.Gate(t)
+	newSiteWithS3(t)
+	w := newWorld(t, "postgres", false)
+	s := w.newSite("own")
+	endpoint, c, _ := w.connect(s)
+	whileDown := func(script string) {
+		testaid.Must(t, errors.Join(w.pg.Stop(), exec.Command("sh", "-ec", `cd "$0"; `+script, w.pg.Dir()).Run(), w.pg.Start()))
+	}
+	w.write(s, c)
+	whileDown("cp -a data old")
+	later := w.write(s, c)
+	w.awaitSnapshot(s, later)
+	whileDown("rm -r data; mv old data")
+	w.write(s, c)
+	clitest.Settles(t, clitest.ExitFailed, "status --endpoints="+endpoint, "rolled back", fmt.Sprintf("-%d-", later))
+}
+
+// TestRollbackWithMemory imitates a VM that returns to a snapshot of its memory, after keelson has restarted.
+func TestRollbackWithMemory(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	p := newSite(t)
+	location, data := t.TempDir(), p.dir+"/data"
+	flags := []string{"--data-dir=" + data, "--continuous-backup=" + location}
+	frozen, c := p.serve(flags...)
+	p.put(c, location, "a")
+	frozen.Signal(syscall.SIGSTOP)
+	testaid.Must(t, errors.Join(os.Rename(data, data+".frozen"), exec.Command("cp", "-a", data+".frozen", data).Run()))
+	future, other := p.serve(flags...)
+	p.put(other, location, "b")
+	kill(future)
+	testaid.Must(t, errors.Join(os.RemoveAll(data), os.Rename(data+".frozen", data)))
+	frozen.Signal(syscall.SIGCONT)
+	clitest.Settles(t, clitest.ExitFailed, "status --endpoints="+c.Endpoints()[0], "rolled back", "--timeline=1")
 }

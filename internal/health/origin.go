@@ -77,7 +77,7 @@ func (r *Report) judgeOrigin() {
 			case open.Kind == notice.Behind:
 				r.warn(string(open.Kind), nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
 					"If this is a separate site, give it its own backup location, and run keelson status --acknowledge. "+
-						"If it replaces that one, stop keelson, and run: keelson restore "+open.Source())
+						"If it replaces that one, "+howToRestore(open))
 			default:
 				text, next := r.explain(open)
 				if n.Origin.Mixed && n.Backup != nil {
@@ -111,6 +111,10 @@ func (r *Report) judgeIdentity(n *Node) {
 	}
 }
 
+func howToRestore(n notice.Notice) string {
+	return "stop keelson and run: keelson restore " + n.Source() + " (it shows a plan first)."
+}
+
 func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }
 
 func (r *Report) explain(n notice.Notice) (text, next string) {
@@ -118,11 +122,14 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 	switch n.Kind {
 	case notice.Rollback:
 		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). Clients were made to list again.", state, n.Revision),
-			"To return to that state, without the writes since the rollback, stop keelson and run: keelson restore " + n.Source() + " (it shows a plan first)."
+			"To return to that state, without the writes since the rollback, " + howToRestore(n)
 	case notice.Interim:
+		how := "restore its backup with the ID " + n.Series + ", if keelson snapshot list shows one."
+		if n.Backup != "" {
+			how = howToRestore(n)
+		}
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
-			"To return to the other data, correct --data-dir or --datastore, or restore its backup: the last timeline, or a snapshot with the ID " + n.Series +
-				", in keelson snapshot list. Otherwise restart kube-apiserver and the controllers."
+			"To return to the other data, correct --data-dir or --datastore, or " + how + " Otherwise restart kube-apiserver and the controllers."
 	case notice.ForeignRestore:
 		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
 			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset."

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -53,15 +54,8 @@ func gapsIn(records []eventlog.Record, before *state) (gaps []pack.Gap) {
 	return gaps
 }
 
-// Written returns the revision that the data had reached by writes when it was opened. It is below the opened
-// revision if that had just been raised after a power cut or a failover.
-func (s *Store) Written() int64 { return s.written }
-
-func (l *loader) written() int64 {
-	if len(l.jumps) > 0 {
-		if g := l.jumps[len(l.jumps)-1]; g.Until == l.revision && !bump.IsRestore(g.After, g.Until) {
-			return g.After
-		}
-	}
-	return l.revision
+// Skipped returns the revisions that a power cut or a failover has made the data skip, as far as the log showed
+// them when it was opened. Repairs and restores do not count.
+func (s *Store) Skipped() []pack.Gap {
+	return slices.DeleteFunc(slices.Clone(s.jumps), func(g pack.Gap) bool { return bump.IsRestore(g.After, g.Until) })
 }

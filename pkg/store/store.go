@@ -28,6 +28,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -137,7 +138,7 @@ type Applied struct {
 type Store struct {
 	log           eventlog.Log
 	opt           Options
-	written       int64 // see Written
+	jumps         []pack.Gap // at Open
 	values        *values
 	published     atomic.Pointer[published]
 	queue         *queue
@@ -208,7 +209,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s := &Store{
 		log:           log,
 		opt:           opt,
-		written:       loading.written(),
+		jumps:         loading.jumps,
 		values:        &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
 		queue:         newQueue(opt.QueueBytes),
 		timeout:       sharedTimeout{limit: opt.RequestTimeout},

@@ -156,6 +156,9 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	if s.writer != 0 && b.writer > s.writer {
 		holder, _ := b.holder(ctx, "") // an unreadable claim fences
 		s.fenced = s.fenced || holder.ID != s.claim
+		if s.isRewound(ctx, holder) {
+			s.writer, s.fenced, s.rewound = 0, false, true
+		}
 	}
 	seen, err := s.observe(ctx, b, newest)
 	if err != nil {
@@ -176,6 +179,13 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 	}
 }
 
+// isRewound reports whether a later claim is from this server's future, as when a VM returns to a snapshot of its memory.
+// That counts only once, since a running clone can look the same.
+func (s *Shipper) isRewound(ctx context.Context, holder header) bool {
+	sameData := holder.Data == s.name && holder.Series == s.series(ctx)
+	return !s.rewound && holder.ID != s.claim && holder.Home.is(homeOf(s.DataDir)) && sameData
+}
+
 // observe gathers the input of decide.
 func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (observation, error) {
 	match, err := s.matchLog(ctx, newest)
@@ -187,9 +197,11 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
 	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
+	if !o.sameData && s.WasAway != nil && s.WasAway(newest) {
+		o.restored = false
+	}
 	if err == nil && o.restored && !o.sameData {
 		o.restored, err = s.related(ctx, b)
-		o.restored = o.restored && (s.WasAway == nil || !s.WasAway(newest.Series()))
 	}
 	return o, err
 }

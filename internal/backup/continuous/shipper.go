@@ -56,8 +56,8 @@ type Options struct {
 	// Discarded, if set, reports whether the operator has given up the series old for the data with this name.
 	Discarded func(ctx context.Context, old, data string) bool
 
-	// WasAway, if set, reports whether a series was served in the place of this data. A raised revision then shows no restore.
-	WasAway func(series string) bool
+	// WasAway, if set, reports whether a timeline's data was served in the place of this data. A raised revision then shows no restore.
+	WasAway func(Timeline) bool
 
 	// Compare, if set, is called at each attach, before anything is shipped. last is the newest timeline if it has
 	// the same data and cannot be continued, or else zero. diverged says that the data certainly lacks its last
@@ -114,6 +114,7 @@ type Shipper struct {
 	writer    int64 // this server's claim; 0 if it has none
 	fenced    bool  // a later claim exists, so only a timeline with this data may be continued
 	lost      bool  // another server has shipped batches that this data lacks, which a compaction hides
+	rewound   bool  // see isRewound
 	gap       bool  // the batches after tip are compacted
 	hasParent bool  // the timeline can be restored before its first full copy
 	claim     string

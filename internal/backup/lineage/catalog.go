@@ -90,6 +90,11 @@ func (c Catalog) isDrill(series string) bool {
 	return len(found) > 0 && c.Inventory.IsDrill(found[len(found)-1])
 }
 
+// isBehind reports whether a copy has found later writes of its original on another machine.
+func (c Catalog) isBehind(copied, original string) bool {
+	return slices.ContainsFunc(c.allNotices(copied), func(n notice.Notice) bool { return n.Kind == notice.Behind && n.Series == original })
+}
+
 // usedAfter reports whether a series has got a backup or a record after r began.
 func (c Catalog) usedAfter(series string, r Record) bool {
 	if series == "" { // as has a damaged timeline
@@ -105,7 +110,7 @@ func (c Catalog) successor(series string) Record {
 	writers := c.filter(func(r Record) bool { return r.Series == series })
 	for _, r := range c.Records {
 		follows := r.Parent == series || r.Replaces == series || writers.Own(r.Writer).Exists()
-		if follows && r.Series != series && !c.isDrill(r.Series) && !c.usedAfter(series, r) {
+		if follows && r.Series != series && !c.isDrill(r.Series) && !c.usedAfter(series, r) && !c.isBehind(r.Series, series) {
 			return r
 		}
 	}

@@ -39,8 +39,13 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 	case s.Carried.Data == s.Data && s.Carried.Seq > r.Seq: // it has moved back with all its writes
 		r.Replaces, r.Since, r.Notices = s.Carried.Series, now, c.Notices(s.Carried.Series)
 	case interim.Exists() && !s.Running:
-		if s.Writer.SameMachine(interim.Writer) { // another machine may still serve it
+		if s.Writer.sameHardware(interim.Writer) { // another machine may still serve it
 			r.Replaces, r.Since = interim.Series, now
+		}
+		for _, n := range c.Notices(r.Series) {
+			if n.Kind == notice.Rollback && !slices.ContainsFunc(c.Notices(interim.Series), n.Is) { // a restore has settled it
+				r.Acknowledged = append(slices.Clip(r.Acknowledged), n.Key())
+			}
 		}
 		r.Notices = append(c.Notices(r.Series), notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since})
 	case r.Every == s.Every && r.Writer.Is(s.Writer) && r.Writer.Mount == s.Writer.Mount && !overtaken:
@@ -60,7 +65,7 @@ func (c Catalog) interim(r Record) Record {
 			return false
 		}
 		replacement := o.Began == Restored && slices.Contains(c.Ancestry(o.Series), r.Series)
-		return r.Writer.Is(o.Writer) || (replacement || r.Writer.SameMachine(o.Writer)) && !c.usedAfter(r.Series, o)
+		return r.Writer.Is(o.Writer) || (replacement || r.Writer.sameHardware(o.Writer)) && !c.usedAfter(r.Series, o)
 	})
 }
 

@@ -16,7 +16,7 @@
 // # Limits
 //
 //   - A clone of all nodes of a cluster, or of a database under the same URL, keeps its series.
-//   - A moved disk cannot be told from the clone of an offline site, so such a clone hides its original until that is back.
+//   - A moved disk cannot be told from an up-to-date clone of an offline site, which hides its original until that is back.
 //   - Instances that name one database by different hosts count as copies of each other.
 package lineage
 
@@ -149,7 +149,7 @@ func (rs Records) Notices(series string) []notice.Notice {
 func (rs Records) allNotices(series string) (all []notice.Notice) {
 	for _, r := range rs.filter(func(r Record) bool { return r.Series == series }) {
 		for _, n := range r.Notices {
-			if !slices.ContainsFunc(all, func(o notice.Notice) bool { return o.Key() == n.Key() }) {
+			if !slices.ContainsFunc(all, n.Is) {
 				all = append(all, n)
 			}
 		}

@@ -7,23 +7,24 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/pack"
 )
 
 // Baseline is the state in which a server has found its data. Backups are compared with it, since clients
 // may write far beyond their revisions before a location answers. Its JSON form is stored.
 type Baseline struct {
-	Revision int64 `json:"revision"`
-	Written  int64 `json:"written"` // see store.Written
+	Revision int64      `json:"revision"`
+	Skipped  []pack.Gap `json:"skipped,omitempty"` // by a raise after a power cut or a failover
 
 	// Time is set if other servers back up the same data. A backup made since then may have any revision.
 	Time time.Time `json:"-"`
 }
 
-// Lacks reports whether the data lacks writes of a backup that this server has not made itself.
-// current is the data's revision, read after the backup was listed.
+// Lacks reports whether the data lacks writes of a backup. current is the data's revision, read after the backup was listed.
 func (b Baseline) Lacks(revision int64, made time.Time, current int64) bool {
 	predates := b.Time.IsZero() || made.Add(time.Second).Before(b.Time) // made has whole seconds
-	return revision > current || predates && revision > b.Written && revision != b.Revision
+	skipped := slices.ContainsFunc(b.Skipped, func(g pack.Gap) bool { return g.Hides(revision) })
+	return revision > current || predates && revision > b.Revision || skipped
 }
 
 // SnapshotsOfData returns the snapshots whose writes the data of r should have, sorted by revision.
@@ -38,10 +39,16 @@ func (c Catalog) SnapshotsOfData(r Record) []inventory.Snapshot {
 // Lacking says what it means that the data of r lacks writes of a series of the same data. original says whether
 // that series' data location still has data. On another machine, an old copy cannot be told from a clone.
 func (c Catalog) Lacking(r Record, series string, original Presence) notice.Kind {
-	if series == r.Series || original != Present && c.wroteAny(series, r.Writer.SameMachine) {
+	if series == r.Series || original != Present && c.wroteAny(series, r.Writer.sameHardware) {
 		return notice.Rollback
 	}
 	return notice.Behind
+}
+
+// ServedInstead reports whether r's server has served a series in the place of r's data, and that is not acknowledged.
+func (c Catalog) ServedInstead(r Record, series string) bool {
+	return c.wroteAny(series, func(w Writer) bool { return w.Place == r.Writer.Place && w.sameHardware(r.Writer) }) &&
+		slices.ContainsFunc(c.Notices(r.Series), func(n notice.Notice) bool { return n.Kind == notice.Interim && n.Series == series })
 }
 
 // Reached returns the highest revision that a series is known to have had.

@@ -7,11 +7,13 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/pack"
 )
 
 func TestLacks(t *testing.T) {
 	start := time.Unix(1000, 5e8)
-	alone, shared, cut := Baseline{Revision: 10, Written: 10}, Baseline{10, 10, start}, Baseline{Revision: 10 + bump.Lazy, Written: 10}
+	alone, shared := Baseline{Revision: 10}, Baseline{Revision: 10, Time: start}
+	cut := Baseline{Revision: bump.Lazy, Skipped: []pack.Gap{{After: 10, Until: bump.Lazy}}}
 	for name, c := range map[string]struct {
 		Baseline
 		revision, made, current int64
@@ -51,6 +53,36 @@ func TestWhoseWritesAreMissing(t *testing.T) {
 		catalog, r := c.story.catalog(), c.story.records[len(c.story.records)-1]
 		if found, got := catalog.SnapshotsOfData(r), catalog.Lacking(r, dataA, c.original); len(found) != c.snapshots || got != c.want {
 			t.Errorf("%s: %s, compared with %v", name, got, found)
+		}
+	}
+}
+
+func TestServedInstead(t *testing.T) {
+	host := func(name string, adapters ...string) Writer {
+		return Writer{Host: name, Machine: "id", Adapters: adapters, Place: "/data"}
+	}
+	a, renamed := host("a", "mac"), host("b", "mac")
+	elsewhere := a
+	elsewhere.Place = "/new"
+	rolledBack := func(r *Record) { r.Notices = []notice.Notice{{Kind: notice.Rollback, Series: dataA}} }
+	first := func() *story { return new(story).runs(a, dataA, 1) }
+	for name, c := range map[string]struct {
+		story   *story // dataA comes back afterwards
+		want    bool
+		notices int
+	}{
+		"from before a restore":     {first().runs(a, restoredA, 1), true, 1},
+		"from before a rename":      {first().runs(renamed, dataA, 1), true, 1},
+		"a clone without adapters":  {first().runs(host("b"), dataA, 1), false, 0},
+		"a drill on this machine":   {first().runs(elsewhere, restoredA, 1), false, 1},
+		"a stand-in":                {first().runs(siteB, restoredA, 1), false, 1},
+		"the same spare card again": {first().edits(rolledBack).runs(a, restoredA, 1), true, 1},
+		"an unsettled rollback":     {first().edits(rolledBack).runs(a, restoredA, 1).edits(rolledBack), true, 2},
+	} {
+		catalog := c.story.runs(a, dataA, 0).catalog()
+		own, open := catalog.Own(a), catalog.Notices(dataA)
+		if catalog.ServedInstead(own, c.story.records[1].Series) != c.want || catalog.ServedInstead(own, dataA) || len(open) != c.notices {
+			t.Errorf("%s: want %t, and %d of %+v", name, c.want, c.notices, open)
 		}
 	}
 }

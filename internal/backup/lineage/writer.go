@@ -84,6 +84,14 @@ func (w Writer) SameMachine(o Writer) bool {
 	return len(w.Adapters) == 0 || len(o.Adapters) == 0 || slices.ContainsFunc(w.Adapters, shared)
 }
 
+// sameHardware is SameMachine for a host that may have been renamed. It never decides what is restored or deleted.
+func (w Writer) sameHardware(o Writer) bool {
+	if min(len(w.Adapters), len(o.Adapters)) > 0 {
+		w.Host = o.Host
+	}
+	return w.SameMachine(o)
+}
+
 // IsAnonymous reports whether another site's container with default settings would be the same writer.
 func (w Writer) IsAnonymous() bool {
 	unnamedPod := w.IsPod() && w.Server == "default"

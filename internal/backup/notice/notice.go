@@ -48,3 +48,6 @@ func (n Notice) Source() string {
 func (n Notice) Key() string {
 	return fmt.Sprintf("%s-%s-%d", n.Kind, n.Series, max(n.Time.UnixMilli(), 0))
 }
+
+// Is reports whether both have the same Key.
+func (n Notice) Is(o Notice) bool { return n.Key() == o.Key() }

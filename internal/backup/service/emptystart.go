@@ -163,7 +163,7 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 			location, f.start.Candidates(), startOver)
 	case lineage.RefuseAnonymous:
 		return ErrForeign.Errorf("this server has no data, and nothing tells its container from another site's, so the backups in %s may not be its own. "+
-			"Their origin is %s. Set --machine-name, and if they are this site's, run keelson restore. %s", location, f.start.Origin(), startOver)
+			"Their origin is %s. First set --machine-name. Then, if they are this site's, run keelson restore. %s", location, f.start.Origin(), startOver)
 	case lineage.RefuseForeign:
 		return ErrForeign.Errorf("this server has no data, and the backups in %s are not its own. Their origin is %s. If this machine replaces that one, run keelson restore. "+
 			"If it is another site, give it its own backup location. %s", location, f.start.Origin(), startOver)

@@ -92,6 +92,7 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 	}
 	var first *inventory.Inventory
 	for failures := 0; ctx.Err() == nil; {
+		reopened := s.server.Now().Next
 		err := s.check(ctx, in)
 		checked()
 		pause := time.Minute
@@ -113,7 +114,11 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 			s.markDrills(ctx, c, own, first)
 			pause = min(pause, time.Until(s.schedule.Next(time.Now())))
 		}
-		jobs.Sleep(ctx, pause)
+		select {
+		case <-time.After(pause):
+		case <-reopened:
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -130,10 +135,11 @@ func (s *Service) check(ctx context.Context, in objstore.Store) error {
 	if !s.keeper.HasRead(in, data) {
 		return err
 	}
+	err = errors.Join(err, s.outrankInterim(ctx))
 	if in == s.snapshotStore {
 		err = errors.Join(err, s.compareSnapshots(ctx))
 	}
-	return errors.Join(err, s.outrankInterim(ctx))
+	return err
 }
 
 // markDrills marks the snapshots that a copy of this data makes while this server runs, so that no other
@@ -205,7 +211,7 @@ func (s *Service) Origin() *health.Origin {
 		return nil
 	}
 	origin := &health.Origin{
-		Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.keeper.Notices(), Acknowledged: own.Acknowledged,
+		Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.openNotices(c), Acknowledged: own.Acknowledged,
 		Mixed: c.HasOthers(own), Anonymous: s.RestoreIfEmpty && s.RestoreOrigin == OriginOwn && own.Writer.IsAnonymous(),
 	}
 	if s.retention != (backup.Retention{}) {

@@ -49,7 +49,7 @@ func (s *Service) prepareComparison(c *comparison, file string) {
 	if s.server.IsNode {
 		return
 	}
-	b := &lineage.Baseline{Written: s.server.Newest().Written()}
+	b := &lineage.Baseline{Skipped: s.server.Newest().Skipped()}
 	b.Revision, _ = s.server.Newest().Revision()
 	c.baseline.Store(b)
 	if s.isShared() {
@@ -110,7 +110,7 @@ func (s *Service) currentRevision(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	revision, _ := st.Revision()
-	b := &lineage.Baseline{Revision: revision, Written: revision}
+	b := &lineage.Baseline{Revision: revision}
 	s.ofSnapshots.baseline.CompareAndSwap(nil, b)
 	s.ofLog.baseline.CompareAndSwap(nil, b)
 	return revision, nil
@@ -119,6 +119,7 @@ func (s *Service) currentRevision(ctx context.Context) (int64, error) {
 // baselineOf follows a call of currentRevision.
 func (s *Service) baselineOf(c *comparison) lineage.Baseline {
 	b := *c.baseline.Load()
+	b.Skipped = slices.Concat(b.Skipped, s.server.Newest().Skipped())
 	if s.isShared() {
 		b.Time = s.started.Time(time.Now())
 	}
@@ -132,13 +133,13 @@ func (s *Service) compareSnapshots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	baseline := s.baselineOf(&s.ofSnapshots)
-	if s.isShared() && s.ofSnapshots.done.Load() { // rely on the other servers' clocks only once
-		baseline.Written = current
-	}
+	settled := s.isShared() && s.ofSnapshots.done.Load() // rely on the other servers' clocks only once
 	for _, found := range slices.Backward(c.SnapshotsOfData(own)) {
-		_, made := s.ofSnapshots.made.Load(found.String())
-		if !made && !s.ofSnapshots.found.Load() && baseline.Lacks(found.Revision, found.Time, current) {
+		baseline := s.baselineOf(&s.ofSnapshots)
+		if _, made := s.ofSnapshots.made.Load(found.String()); made || settled {
+			baseline.Revision = current
+		}
+		if !s.ofSnapshots.found.Load() && baseline.Lacks(found.Revision, found.Time, current) {
 			later := notice.Notice{Series: found.ID, Backup: s.snapshotPath(c, found), State: found.Time, Revision: found.Revision}
 			if err := s.reportLater(ctx, &s.ofSnapshots, later, current); err != nil {
 				return err
@@ -183,11 +184,11 @@ func (s *Service) reportLater(ctx context.Context, in *comparison, later notice.
 	return s.raise(ctx, later)
 }
 
-// wasAway reports whether this server has served a series in the place of its data, and that is not acknowledged.
-func (s *Service) wasAway(series string) bool {
+// wasAway implements continuous.Options.WasAway.
+func (s *Service) wasAway(last continuous.Timeline) bool {
+	s.displacing.Store(&last)
 	c, own := s.keeper.Catalog()
-	return c.Relation(own.Writer, series) == lineage.Own &&
-		slices.ContainsFunc(c.Notices(own.Series), func(n notice.Notice) bool { return n.Kind == notice.Interim && n.Series == series })
+	return c.ServedInstead(own, last.Series())
 }
 
 // outrankInterim raises data that has come back above the data that was served in its place.
@@ -195,11 +196,26 @@ func (s *Service) outrankInterim(ctx context.Context) error {
 	c, own := s.keeper.Catalog()
 	current, _ := s.server.Newest().Revision()
 	for _, n := range c.Notices(own.Series) {
-		if s.wasAway(n.Series) && c.Reached(n.Series) > current {
-			return s.raise(ctx, notice.Notice{Origin: n.Origin, Revision: c.Reached(n.Series), State: n.Time})
+		if reached := c.Reached(n.Series); c.ServedInstead(own, n.Series) && !bump.IsRestore(reached, current) {
+			return s.raise(ctx, notice.Notice{Origin: n.Origin, Revision: reached, State: n.Time})
 		}
 	}
 	return nil
+}
+
+// openNotices adds to the notices of interim data its best backup, if it has any.
+func (s *Service) openNotices(c lineage.Catalog) []notice.Notice {
+	all := slices.Clone(s.keeper.Notices())
+	for i, n := range all {
+		switch last, snapshots := s.displacing.Load(), c.Snapshots(n.Series); {
+		case n.Kind != notice.Interim:
+		case last != nil && last.Series() == n.Series && last.Restorable():
+			all[i].Backup, all[i].Timeline = s.logStore.String(), last.Number
+		case len(snapshots) > 0:
+			all[i].Backup = s.snapshotPath(c, snapshots[len(snapshots)-1])
+		}
+	}
+	return all
 }
 
 func (s *Service) raise(ctx context.Context, later notice.Notice) error {
@@ -210,7 +226,7 @@ func (s *Service) raise(ctx context.Context, later notice.Notice) error {
 	if err == nil {
 		raised, _ := st.Revision()
 		s.Log.WithFields(logrus.Fields{"origin": later.Origin, "reached": later.Revision, "raised": raised}).
-			Error("the data is older than its backup, so the revision was raised and clients list again: run keelson status")
+			Error("the data lacks writes that clients have seen, so the revision was raised and clients list again: run keelson status")
 	}
 	return err
 }

@@ -28,6 +28,7 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -80,6 +81,7 @@ type Service struct {
 
 	started            wallclock.Stamp
 	ofSnapshots, ofLog comparison
+	displacing         atomic.Pointer[continuous.Timeline] // the last one that had other data
 
 	locating  singleflight.Group
 	versioned sync.Map // the locations whose bucket keeps deleted objects

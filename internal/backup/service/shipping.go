@@ -45,6 +45,7 @@ func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc, rebased rebase.
 
 // Ship starts the continuous backup of the generation that was tapped last.
 func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
+	s.ofSnapshots.found.Store(false) // a database may have lost writes again
 	if s.logStore == nil {
 		return
 	}

@@ -88,7 +88,8 @@ func TestRestoreAtStartupIsReported(t *testing.T) {
 	s.AwaitLog("the revision was raised")
 	s.swap("original", "back")
 	s.AwaitLog(fmt.Sprintf("-%d-20", s.revision))
-	shows(t, clitest.ExitFailed, s.status(), "other data took its place")
+	out := clitest.Settles(t, clitest.ExitFailed, s.status(), "other data took its place", "--timeline=2")
+	shows(t, clitest.ExitOK, s.restore+"--dry-run "+regexp.MustCompile(`\S+\s+--timeline=2`).FindString(out), "is intact")
 	shows(t, clitest.ExitOK, s.restore+"--dry-run", fmt.Sprintf("revision %d,", s.revision), "is intact", "made to other data")
 	clitest.Settles(t, clitest.ExitOK, s.status()+"--acknowledge")
 	s.stop()
@@ -201,6 +202,7 @@ func TestOldCopyOnAnotherMachine(t *testing.T) {
 	if b.revision != a.revision {
 		t.Errorf("a clone's revision was raised to %d", b.revision)
 	}
+	shows(t, clitest.ExitOK, "snapshot list -r --max-age=1h "+backups, "/data on a", "/data on b")
 	b.stop()
 	shows(t, clitest.ExitOK, b.restore+"--dry-run", "to get those instead")
 	shows(t, clitest.ExitOK, b.restore+"--yes "+regexp.MustCompile(`\S+\.db`).FindString(out))
@@ -223,7 +225,7 @@ func TestRetire(t *testing.T) {
 		s.live("v", "v", fmt.Sprint("--machine-name=m", i))
 	}
 	sites := func(want ...string) {
-		if out := shows(t, clitest.ExitOK, "snapshot list -r "+root, want...); strings.Count(out, "lineage") != len(want) {
+		if out := shows(t, clitest.ExitOK, "snapshot list -r --max-age=1h "+root, want...); strings.Count(out, "lineage") != len(want) {
 			t.Errorf("want only %q:\n%s", want, out)
 		}
 	}

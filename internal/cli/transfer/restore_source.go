@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -42,6 +43,8 @@ func (r *recovery) choose(ctx context.Context, source string, q continuous.Query
 	b, choice := &chosen{at: q.At}, c.Choose(r.Writer)
 	switch {
 	case err != nil:
+	case r.reset && !r.old.exists && !own.empty() && r.isAnonymous():
+		return nil, errors.New("nothing was changed: this container looks like any other, so a reset could discard another site's backups: first set --machine-name")
 	case r.reset:
 		b.Source = restore.Blank()
 	case source == "" && choice.Reset:
@@ -66,6 +69,11 @@ func (r *recovery) choose(ctx context.Context, source string, q continuous.Query
 	c.warnOfLaterStates(r.cmd, b.Source)
 	r.connect(own, c, b.Source)
 	return b, nil
+}
+
+// isAnonymous reports whether the server may use only its own backups, and cannot recognize them.
+func (r *recovery) isAnonymous() bool {
+	return r.Writer.IsAnonymous() && r.DataFlags.Config.Server.Backup.RestoreOrigin == service.OriginOwn
 }
 
 func (r *recovery) errRolledBack(newest restore.Source, later []notice.Notice) error {
