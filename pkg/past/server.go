@@ -124,9 +124,9 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 		}
 		var err error
 		if sel.Match == nil {
-			err = keys.Each(ctx, r.From, r.End, visit)
+			err = s.each(ctx, keys, r.From, r.End, visit)
 		} else {
-			err = readMatchingRuns(ctx, keys, r, sel.Match, func(from, end string) error { return s.readRun(ctx, keys, from, end, visit) })
+			err = s.readMatchingRuns(ctx, keys, r, sel.Match, func(from, end string) error { return s.each(ctx, keys, from, end, visit) })
 		}
 		if err != nil {
 			return err
@@ -135,24 +135,24 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 	return nil
 }
 
-// readRun reads keys that a listing has just found. The revision is fixed, so keelson need not ask its
+// each is keys.Each. The revision is fixed, so keelson need not ask its
 // database for the newest one each time, unless the request reaches a server that lags behind.
-func (s *server) readRun(ctx context.Context, keys *remote.Reader, from, end string, fn func(*mvccpb.KeyValue) error) error {
+func (s *server) each(ctx context.Context, keys *remote.Reader, from, end string, fn func(*mvccpb.KeyValue) error, opts ...clientv3.OpOption) error {
 	if s.keelson {
 		err := keys.Each(ctx, from, end, func(kv *mvccpb.KeyValue) error {
 			from = Key(string(kv.Key)).End
 			return fn(kv)
-		}, clientv3.WithSerializable())
+		}, append(opts, clientv3.WithSerializable())...)
 		if !errors.Is(err, rpctypes.ErrFutureRev) {
 			return err
 		}
 	}
-	return keys.Each(ctx, from, end, fn)
+	return keys.Each(ctx, from, end, fn, opts...)
 }
 
 // readMatchingRuns lists the keys of r without values, and calls read for each run of neighbours that
 // match. Values of other keys are not transferred.
-func readMatchingRuns(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, read func(from, end string) error) error {
+func (s *server) readMatchingRuns(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, read func(from, end string) error) error {
 	var first, last string
 	end := func() error {
 		if first == "" {
@@ -162,7 +162,7 @@ func readMatchingRuns(ctx context.Context, keys *remote.Reader, r Range, match f
 		first = ""
 		return read(from, last+"\x00")
 	}
-	err := keys.Each(ctx, r.From, r.End, func(kv *mvccpb.KeyValue) error {
+	err := s.each(ctx, keys, r.From, r.End, func(kv *mvccpb.KeyValue) error {
 		if !match(kv.Key) {
 			return end()
 		}
