@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -80,6 +81,9 @@ func (r *Report) judgeOrigin() {
 						"If it replaces that one, "+howToRestore(open))
 			default:
 				text, next := r.explain(open)
+				if open.Kind == notice.Rollback && len(r.Nodes) > 1 && filepath.IsAbs(open.Backup) {
+					text += " That backup is on " + n.Label() + "."
+				}
 				if n.Origin.Mixed && n.Backup != nil {
 					text += " Other stores also have snapshots in " + n.Backup.Location + ", so check the origin of any that you restore."
 				}
