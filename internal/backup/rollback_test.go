@@ -71,7 +71,8 @@ func TestRollback(t *testing.T) {
 		endpoint, _, stop = w.connect(s)
 		status := clitest.Settles(w.T, clitest.ExitFailed, "status --endpoints="+endpoint, "rolled back", source)
 		stop()
-		advised := regexp.MustCompile(`keelson (restore \S+ ?` + regexp.QuoteMeta(strings.Fields(source)[0]) + `)`).FindStringSubmatch(strings.Join(strings.Fields(status), " "))[1]
+		command := regexp.MustCompile(`keelson (restore \S+ ?` + regexp.QuoteMeta(strings.Fields(source)[0]) + `)`)
+		advised := command.FindStringSubmatch(strings.Join(strings.Fields(status), " "))[1]
 		_, refusal, code := clitest.Run(w.T, nil, append([]string{"restore", "--yes"}, w.flags(s, 0)...)...)
 		if code == clitest.ExitOK || !testaid.Shows(w.T, refusal, advised, "since the rollback") {
 			w.Fatalf("restore does not offer both states: %s", refusal)

@@ -3,6 +3,7 @@ package backup_test
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -21,8 +22,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"database/sql"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
@@ -99,7 +98,10 @@ type modelSite struct {
 }
 
 func newWorld(t *testing.T, datastore string, continuous bool) *world {
-	w := &world{T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, datastore: datastore, crowded: map[string]bool{}, continuous: continuous, served: map[string]bool{}}
+	w := &world{
+		T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, datastore: datastore,
+		crowded: map[string]bool{}, continuous: continuous, served: map[string]bool{},
+	}
 	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
 		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
 	}
@@ -163,7 +165,8 @@ func (w *world) replaceMySQL(place, from string) {
 	testaid.Must(w, err)
 	defer db.Close()
 	var tables sql.NullString
-	testaid.Must(w, db.QueryRow("SELECT GROUP_CONCAT(table_name SEPARATOR ' ') FROM information_schema.tables WHERE table_schema = ? AND table_type != 'VIEW'", from).Scan(&tables))
+	const list = "SELECT GROUP_CONCAT(table_name SEPARATOR ' ') FROM information_schema.tables WHERE table_schema = ? AND table_type != 'VIEW'"
+	testaid.Must(w, db.QueryRow(list, from).Scan(&tables))
 	statements := []string{"DROP DATABASE IF EXISTS " + place, "CREATE DATABASE " + place}
 	for table := range strings.FieldsSeq(tables.String) {
 		to, original := place+"."+table, from+"."+table
@@ -192,9 +195,13 @@ func (w *world) flags(s *modelSite, node int) []string {
 	if s.id == "" {
 		id = w.name("boot") + ",tmpfs"
 	}
-	flags := strings.Fields(fmt.Sprintf("--history-retention=1h --data-dir=%[3]s/%[4]s/%[2]d --listen-client-urls=unix://%[3]s/%[1]s-%[2]d.sock", s.machine, node, w.dir, s.place))
-	flags = append(flags, fmt.Sprintf("--machine-name=%s-%d,%s,%s", s.machine, node, id, s.adapter), fmt.Sprint("--snapshot-retention=", modelRetention))
-	flags = append(flags, "--snapshot-schedule=@every 1s", "--snapshot-dir="+location+"/daily", "--restore-if-empty", "--restore-origin="+s.origin)
+	flags := []string{
+		fmt.Sprintf("--machine-name=%s-%d,%s,%s", s.machine, node, id, s.adapter),
+		fmt.Sprintf("--data-dir=%s/%s/%d", w.dir, s.place, node),
+		fmt.Sprintf("--listen-client-urls=unix://%s/%s-%d.sock", w.dir, s.machine, node),
+		fmt.Sprint("--snapshot-retention=", modelRetention), "--snapshot-schedule=@every 1s", "--snapshot-dir=" + location + "/daily",
+		"--history-retention=1h", "--restore-if-empty", "--restore-origin=" + s.origin,
+	}
 	if w.continuous {
 		flags = append(flags, "--continuous-backup="+location+"/log", "--continuous-backup-interval=20ms")
 	}

@@ -125,7 +125,8 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 	ago, state := units.Span(r.Time.Sub(n.Time)), stateOf(n)
 	switch n.Kind {
 	case notice.Rollback:
-		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). Clients were made to list again.", state, n.Revision),
+		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). "+
+				"Clients were made to list again.", state, n.Revision),
 			"To return to that state, without the writes since the rollback, " + howToRestore(n)
 	case notice.Interim:
 		how := "restore its backup with the ID " + n.Series + ", if keelson snapshot list shows one."

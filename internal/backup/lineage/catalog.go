@@ -176,8 +176,10 @@ func (c Catalog) earlier(r Record) []string {
 			add(o.Series)
 		}
 	}
-	for i := 0; i < len(all); i++ {
-		add(cmp.Or(c.Of(all[i]).Parent, r.Series))
+	for _, own := range slices.Clone(all) {
+		for _, series := range c.Ancestry(own) {
+			add(series)
+		}
 	}
 	return all
 }

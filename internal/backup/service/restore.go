@@ -153,7 +153,8 @@ func (s *Service) open(ctx context.Context, f *found) (_ restore.Source, done st
 	newest, rival := f.Snapshot(f.start.Record, time.Time{})
 	path := s.snapshotPath(f.Catalog, newest)
 	if rival.ID != "" {
-		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore", path, s.snapshotPath(f.Catalog, rival))
+		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore",
+			path, s.snapshotPath(f.Catalog, rival))
 	}
 	log.WithField("backup", path).Info("there is no data; reading the newest snapshot")
 	file, err := s.openSnapshot(ctx, path)

@@ -62,7 +62,7 @@ func TestPurge(t *testing.T) {
 	prints(t, clitest.ExitUsage, "purge secrets -l a=b --yes"+from, "does not select by labels")
 	prints(t, clitest.ExitUsage, "purge secrets --yes --from="+w.Dir+"/data", "needs a running server")
 	for _, typo := range []string{
-		"secret db typo -n shop", "secret/db", "secrets", "secret/typo -A", "/registy/", "secret/db -n shop --etcd-prefix=/x",
+		"secret db typo -n shop", "secret/db", "secrets", "secret/typo -A", "/wrong/", "secret/db -n shop --etcd-prefix=/x",
 	} {
 		prints(t, clitest.ExitFailed, "purge --yes --from="+w.Endpoint+" "+typo, "not found", "~Purged", "~recorded")
 	}
