@@ -115,8 +115,16 @@ func (r *Report) judgeIdentity(n *Node) {
 	}
 }
 
+// RestoreArguments selects the backup of a notice for keelson restore, quoted for a shell.
+func RestoreArguments(n notice.Notice) string {
+	if n.Timeline == 0 {
+		return shellquote.Word(n.Backup)
+	}
+	return fmt.Sprintf("%s --timeline=%d", shellquote.Word(n.Backup), n.Timeline)
+}
+
 func howToRestore(n notice.Notice) string {
-	return "stop keelson and run: keelson restore " + n.Source() + " (it shows a plan first)."
+	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first)."
 }
 
 func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }

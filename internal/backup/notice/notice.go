@@ -5,8 +5,6 @@ package notice
 import (
 	"fmt"
 	"time"
-
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 )
 
 // Kind is the subject of a Notice.
@@ -34,14 +32,6 @@ type Notice struct {
 	// Only for Rollback and Behind.
 	Revision int64 `json:"revision,omitempty"` // of that backup
 	Timeline int64 `json:"timeline,omitempty"` // 0 for a snapshot
-}
-
-// Source returns the arguments that select the backup for a restore, quoted for a shell.
-func (n Notice) Source() string {
-	if n.Timeline == 0 {
-		return shellquote.Word(n.Backup)
-	}
-	return fmt.Sprintf("%s --timeline=%d", shellquote.Word(n.Backup), n.Timeline)
 }
 
 // Key identifies the notice on all servers.

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
@@ -115,7 +116,8 @@ func (c catalog) warnOfLaterStates(cmd *cobra.Command, from restore.Source) {
 	for _, n := range from.Notices(c.Catalog) {
 		switch n.Kind {
 		case notice.Rollback, notice.Behind:
-			cli.Warnf(cmd, "this backup lacks writes from before %s: to get those instead, restore %s", moment(n.State), n.Source())
+			cli.Warnf(cmd, "this backup lacks writes from before %s: to get those instead, restore %s",
+				moment(n.State), health.RestoreArguments(n))
 		case notice.Interim:
 			cli.Warnf(cmd, "this backup lacks the writes that clients made to other data from %s on: its backups have the ID %s", moment(n.Time), n.Series)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -83,9 +84,11 @@ func (r *recovery) errRolledBack(newest restore.Source, later []notice.Notice) e
 	}
 	text := "nothing was changed: the data was rolled back, and has had other writes since, so you have to choose"
 	for _, n := range later {
-		text += fmt.Sprintf("\nThe state before the rollback, from %s:\n  keelson restore %s%s", moment(n.State), n.Source(), r.typed)
+		text += fmt.Sprintf("\nThe state before the rollback, from %s:\n  keelson restore %s%s",
+			moment(n.State), health.RestoreArguments(n), r.typed)
 	}
-	return fmt.Errorf("%s\nThe state since the rollback, from %s:\n  keelson restore %s%s", text, moment(newest.Time), current.Source(), r.typed)
+	return fmt.Errorf("%s\nThe state since the rollback, from %s:\n  keelson restore %s%s",
+		text, moment(newest.Time), health.RestoreArguments(current), r.typed)
 }
 
 // connect tells the job of the server's own backups. Whatever the source, the server must be able to
