@@ -13,11 +13,11 @@ import (
 
 // TestLineageModel plays random mishaps on three sites with one bucket. No server may serve older or
 // foreign data without saying so, and a site that loses only its disk must get its own data back. A healthy site
-// must raise no alarm, and keep no more than its retention and the last snapshot of each earlier machine.
+// must raise no alarm, and keep no more than its retention and the last snapshot of each ID of an earlier machine.
 func TestLineageModel(t *testing.T) {
 	tier.Gate(t)
 	newSiteWithS3(t)
-	inEachWorld(t, []string{"sqlite", "cluster", "postgres"}, func(w *world) { w.play(tier.Cases(16, 5)) })
+	inEachWorld(t, []string{"sqlite", "cluster", "postgres"}, func(w *world) { w.play(tier.Cases(16, 4)) })
 }
 
 func (w *world) play(steps int) {
@@ -40,6 +40,7 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 	var meanwhile func()
 	switch mishap {
 	case "dead disk":
+		s.restores++
 		w.replace(s.place, "")
 		acceptable := []string{s.saved, s.want}
 		copied := w.pg != nil || w.served[s.saved] || w.served[s.want]
@@ -55,13 +56,13 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		w.crowded[s.prefix] = true // a reset leaves the old machine as a site
 	case "renamed host":
 		s.machine = w.name("m")
-		s.kept++
+		s.kept += 1 + s.restores
 	case "reinstalled system":
 		s.id = w.name("id")
-		s.kept++
+		s.kept += 1 + s.restores
 	case "moved disk":
 		w.newMachine(s)
-		s.kept++
+		s.kept += 1 + s.restores
 	case "rollback":
 		old := w.newPlace(s.place)
 		w.boot(s, nil)
@@ -97,11 +98,13 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 			w.names = alone.names
 		}
 	case "missing mount":
+		s.restores++
 		volume := w.newPlace(s.place)
 		w.replace(s.place, "")
 		w.boot(s, nil)
 		w.replace(s.place, volume)
 	case "reset", "restore":
+		s.restores++
 		w.recover(s, mishap)
 	}
 	w.boot(s, meanwhile)

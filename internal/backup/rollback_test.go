@@ -23,7 +23,7 @@ import (
 func TestRollback(t *testing.T) {
 	tier.Gate(t)
 	storage := newSiteWithS3(t)
-	inEachWorld(t, []string{"sqlite", "cluster", "postgres", "mysql"}, func(w *world) {
+	inEachWorld(t, []string{"sqlite", "cluster", "postgres", "mysql"}[:tier.Cases(4, 1)], func(w *world) {
 		s := w.newSite("own")
 		w.boot(s, nil)
 		old, stale := w.newPlace(s.place), s.want

@@ -93,6 +93,7 @@ type modelSite struct {
 	revision int64 // of the last write
 	harmless bool  // nothing that has happened since its last start deserves an alarm
 	kept     int   // how many snapshots of earlier machines and stores may stay
+	restores int   // whose last snapshots may not have expired yet
 
 	refusal advice.Code // why its last start needed the operator
 }
@@ -232,7 +233,7 @@ func (w *world) recover(s *modelSite, command string) {
 	}
 	s.want = ""
 	if command == "reset" {
-		s.kept += 2 * modelRetention // also those of its earlier IDs
+		s.kept += 2*modelRetention + s.restores // also those of its earlier IDs
 	} else {
 		from := cmp.Or(w.database(s), fmt.Sprintf("%s/%s/0", w.dir, s.place))
 		value, _, _ := clitest.Run(w.T, nil, "get", "/k", "--from="+from)

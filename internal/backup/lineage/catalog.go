@@ -161,23 +161,28 @@ func (c Catalog) Neighbors(series string) (all []notice.Notice) {
 	return all
 }
 
-// earlier returns r's series, the others of its lineage that its writer has had, and those that their data has come from.
-// The latest is first.
+// earlier returns r's series, the others of its lineage that its writer has had, and those that their data has come from
+// or replaced. The latest is first.
 func (c Catalog) earlier(r Record) []string {
-	all := []string{r.Series}
+	all, lineage := []string{r.Series}, c.Of(r.Series).Lineage
 	add := func(series string) {
 		if !slices.Contains(all, series) {
 			all = append(all, series)
 		}
 	}
-	lineage := c.Of(r.Series).Lineage
 	for _, o := range slices.Backward(c.Records) {
-		if (o.Writer.Is(r.Writer) || o.Series == r.Replaces) && c.Of(o.Series).Lineage == lineage {
+		if o.Writer.Is(r.Writer) && c.Of(o.Series).Lineage == lineage {
 			add(o.Series)
 		}
 	}
-	for _, own := range slices.Clone(all) {
-		for _, series := range c.Ancestry(own) {
+	for _, o := range slices.Backward(c.Records) {
+		if !slices.Contains(all, o.Series) {
+			continue
+		}
+		if c.Of(o.Replaces).Lineage == lineage {
+			add(o.Replaces)
+		}
+		for _, series := range c.Ancestry(o.Series) {
 			add(series)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 func TestExpired(t *testing.T) {
 	behind := func(r *Record) { r.Notices = []notice.Notice{{Kind: notice.Behind, Series: dataA}} }
+	accept := func(r *Record) { r.Acknowledged = []string{r.Notices[0].Key()} }
 	later := func(r *Record) { r.Notices = []notice.Notice{{Kind: notice.Rollback, Series: dataA, Revision: 3}} }
 	for name, c := range map[string]struct {
 		story              *story
@@ -28,6 +29,7 @@ func TestExpired(t *testing.T) {
 		"moved, or an offline site's clone": {afterA().runs(siteB, dataA, 9), siteB, 2, 1},
 		"an old clone of an offline site":   {afterA().runs(siteB, dataA, 9).edits(behind), siteB, 0, 0},
 		"that clone moves":                  {afterA().runs(siteB, dataA, 3).edits(behind).runs(siteC, dataA, 9), siteC, 2, 1},
+		"interim data, and then moved":      {afterA().runs(siteA, restoredA, 3).runs(siteA, dataA, 0).edits(accept).runs(siteB, dataA, 9), siteB, 4, 2},
 		"moved twice":                       {afterA().runs(siteB, dataA, 3).runs(siteC, dataA, 9), siteC, 4, 2},
 		"moved on its machine":              {afterA().runs(movedA, dataA, 9), movedA, 2, 1},
 		"another site":                      {afterA().runs(siteB, dataB, 9), siteB, 0, 0},

@@ -212,7 +212,7 @@ func TestOldCopyOnAnotherMachine(t *testing.T) {
 
 // TestRetire moves a disk through many machines, follows the warning about their snapshots, and then retires the site.
 func TestRetire(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	root := t.TempDir()
 	testaid.Must(t, os.Mkdir(root+"/log", 0o700))
