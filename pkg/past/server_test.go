@@ -109,7 +109,7 @@ func TestRunsFromLaggingServer(t *testing.T) {
 		got += string(v.Value)
 		return nil
 	}))
-	if got != "/a/c" || unfenced != 2 {
+	if got != "/a/c" || unfenced != 3 { // the listing and two runs
 		t.Errorf("read %q, with %d requests without a fence", got, unfenced)
 	}
 	testaid.Must(t, r.Close())
