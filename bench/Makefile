@@ -29,7 +29,7 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:4m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
+BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m
 
 .PHONY: all
 all: prepare ## measure the published tables, and write them into README.md; needs root (an hour)
@@ -133,8 +133,8 @@ distant: ## compare three servers on a PostgreSQL that is 0.5, 2 and 10 ms away 
 	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md
 
 .PHONY: light
-light: ## the same at 50 writes a second, 2 and 10 ms away (2 minutes)
-	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -distances 2ms,10ms -rate 50
+light: ## the same 10 ms away, at 5 and 50 writes a second and in bursts (9 minutes)
+	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -distances 10ms -light
 
 .PHONY: idle
 idle: ## the same with one idle server beside two busy ones (3 minutes)

@@ -27,8 +27,8 @@ const clients = 30
 // settings has the flags.
 type settings struct {
 	distances, database, dir, readme string
-	puts, idle                       bool
-	rounds, rate                     int
+	puts, idle, light                bool
+	rounds                           int
 	window                           time.Duration
 }
 
@@ -38,7 +38,7 @@ func main() {
 	flag.StringVar(&s.database, "database", "pg", "pg for PostgreSQL, or my for MariaDB")
 	flag.BoolVar(&s.puts, "puts", false, "send plain puts instead of kube-apiserver's transactions")
 	flag.BoolVar(&s.idle, "idle", false, "give one of three servers only a write about every 20 ms, to see whether the others starve it")
-	flag.IntVar(&s.rate, "rate", 0, "send about this many writes a second, at random moments, instead of as many as possible")
+	flag.BoolVar(&s.light, "light", false, "send 5 and 50 writes a second, and bursts, instead of as many as possible")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often each row is measured")
 	flag.DurationVar(&s.window, "duration", 5*time.Second, "how long each measurement takes")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; the database's user must have access")
@@ -85,11 +85,11 @@ func run(s settings) error {
 	if s.idle {
 		layouts, timed, name = slices.Delete(layouts, 1, 2), "idle", "idle-"
 	}
-	if s.rate > 0 {
-		layouts, name = []layout{layouts[0], layouts[len(layouts)-1]}, "light-"
-	}
 	table := report.Caption("%d alternating rounds of %s", s.rounds, s.window) +
 		report.Header(2, "round trip", "servers", "writes/s", "mean, ms", "p99 of the "+timed+" server, ms", "CPU per write, µs", "resident memory, MiB", "failed writes")
+	if s.light {
+		layouts, name, table = []layout{layouts[0], layouts[len(layouts)-1]}, "light-", lightHeader()
+	}
 	fmt.Fprint(os.Stdout, table)
 	for text := range strings.SplitSeq(s.distances, ",") {
 		distance, err := time.ParseDuration(text)
@@ -118,10 +118,14 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 			return "", err
 		}
 		defer server.Kill()
-		rows[i] = row{server: server, puts: s.puts, idle: s.idle, rate: s.rate}
+		rows[i] = row{server: server, puts: s.puts, idle: s.idle}
 		if _, err := rows[i].write(ctx, time.Second/2); err != nil { // opens the connections
 			return "", err
 		}
+	}
+	label := fmt.Sprintf("%g ms", distance.Seconds()*1000)
+	if s.light {
+		return compareLight(ctx, label, rows)
 	}
 	for range s.rounds {
 		for i := range rows {
@@ -132,7 +136,7 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 	}
 	var text strings.Builder
 	for _, r := range rows {
-		text.WriteString(report.Row(fmt.Sprintf("%g ms", distance.Seconds()*1000), fmt.Sprintf("%d `%s`", r.server.Processes(), r.server.Name),
+		text.WriteString(report.Row(label, r.name(),
 			report.Spread(r.rates), report.Spread(r.mean), report.Spread(r.p99), report.Spread(r.cpu), report.Spread(r.memory), fmt.Sprint(r.failed)))
 	}
 	return text.String(), nil
@@ -142,9 +146,12 @@ func compare(ctx context.Context, s settings, distance time.Duration, layouts []
 type row struct {
 	server                        *systems.Server
 	puts, idle                    bool
-	rates, mean, p99, cpu, memory []float64 // by round
+	rates, mean, p99, cpu, memory []float64         // by round
+	took                          [][]time.Duration // by server
 	rate, failed                  int
 }
+
+func (r *row) name() string { return fmt.Sprintf("%d `%s`", r.server.Processes(), r.server.Name) }
 
 // write spreads the clients over the servers. With idle, the first server gets none of them, but
 // an occasional write.
@@ -191,19 +198,38 @@ func (r *row) measure(ctx context.Context, d time.Duration) error {
 		return err
 	}
 	var writes float64
-	var sum, p99 time.Duration
+	var timed [][]time.Duration
+	if r.took == nil {
+		r.took = make([][]time.Duration, len(results))
+	}
 	for i, w := range results {
 		writes += float64(len(w.Took) - w.Failed)
-		for _, took := range w.Took {
-			sum += took
-		}
-		if !r.idle || i == 0 {
-			slices.Sort(w.Took)
-			p99 = max(p99, report.Percentile(w.Took, 99))
-		}
+		timed, r.took[i] = append(timed, w.Took), append(r.took[i], w.Took...)
 	}
-	r.rates, r.p99 = append(r.rates, writes/took.Seconds()), append(r.p99, p99.Seconds()*1000)
-	r.mean = append(r.mean, sum.Seconds()*1000/writes)
+	r.mean = append(r.mean, mean(slices.Concat(timed...)))
+	if r.idle {
+		timed = timed[:1]
+	}
+	r.rates, r.p99 = append(r.rates, writes/took.Seconds()), append(r.p99, worstP99(timed...))
 	r.cpu, r.memory = append(r.cpu, float64((after.CPU-before.CPU).Microseconds())/writes), append(r.memory, float64(after.RSS)/(1<<20))
 	return nil
+}
+
+// mean returns milliseconds.
+func mean(took []time.Duration) float64 {
+	var sum time.Duration
+	for _, d := range took {
+		sum += d
+	}
+	return sum.Seconds() * 1000 / float64(len(took))
+}
+
+// worstP99 returns the highest p99 of the servers, in milliseconds.
+func worstP99(servers ...[]time.Duration) float64 {
+	var p99 time.Duration
+	for _, took := range servers {
+		slices.Sort(took)
+		p99 = max(p99, report.Percentile(took, 99))
+	}
+	return p99.Seconds() * 1000
 }

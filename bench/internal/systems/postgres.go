@@ -25,16 +25,19 @@ type postgres struct {
 }
 
 const (
-	postgresUser   = "bench"
-	postgresSocket = ".s.PGSQL.5432"
+	postgresUser = "bench"
+	postgresPort = "5432"
 )
 
 // postgresDir returns the PostgreSQL directory of a server with its data in dir.
 func postgresDir(data string) string { return filepath.Join(data, "pg") }
 
-// postgresURL returns the URL of a database of the PostgreSQL with its socket in dir.
-func postgresURL(dir, database string) string {
-	u := url.URL{Scheme: "postgres", User: url.User(postgresUser), Path: "/" + database, RawQuery: url.Values{"host": {dir}}.Encode()}
+// postgresURL returns the URL of a database of the PostgreSQL at a host:port, or with its socket in a directory.
+func postgresURL(at, database string) string {
+	if _, _, err := net.SplitHostPort(at); err == nil {
+		return "postgres://" + postgresUser + ":" + postgresPassword + "@" + at + "/" + database + "?sslmode=require"
+	}
+	u := url.URL{Scheme: "postgres", User: url.User(postgresUser), Path: "/" + database, RawQuery: url.Values{"host": {at}}.Encode()}
 	return u.String()
 }
 
@@ -59,14 +62,14 @@ func postgresBin() (string, error) {
 
 // startPostgres starts a PostgreSQL on the files in dir, or on a new cluster with the
 // database.
-func startPostgres(ctx context.Context, dir, database, log string, flags ...string) (*postgres, error) {
+func startPostgres(ctx context.Context, dir, port, database, log string, flags ...string) (*postgres, error) {
 	bin, err := postgresBin()
 	if err != nil {
 		return nil, err
 	}
 	command := func(program string, args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, program), args...)
-		cmd.Dir = dir
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PGPORT="+port)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGQUIT}
 		return cmd
 	}
@@ -81,7 +84,11 @@ func startPostgres(ctx context.Context, dir, database, log string, flags ...stri
 	_, err = os.Stat(data)
 	isNew := err != nil
 	if isNew {
-		initdb := command("initdb", "--pgdata="+data, "--username="+postgresUser, "--auth=trust", "--encoding=UTF8", "--no-locale")
+		password := filepath.Join(dir, "password")
+		if err := writeForPostgres(password, []byte(postgresPassword)); err != nil {
+			return nil, err
+		}
+		initdb := command("initdb", "--pgdata="+data, "--pwfile="+password, "--username="+postgresUser, "--auth-local=trust", "--auth-host=scram-sha-256", "--encoding=UTF8", "--no-locale")
 		initdb.SysProcAttr.Credential = credential
 		if out, err := initdb.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("initdb failed; the user that PostgreSQL runs as must have access to %s (see -dir): %w: %s", dir, err, out)
@@ -103,7 +110,7 @@ func startPostgres(ctx context.Context, dir, database, log string, flags ...stri
 		_ = cmd.Wait()
 		close(p.done)
 	}()
-	err = p.waitReady(dir, command)
+	err = p.waitReady(dir, port, command)
 	if err == nil && isNew {
 		if output, failed := command("createdb", "--host="+dir, "--username="+postgresUser, database).CombinedOutput(); failed != nil {
 			err = fmt.Errorf("createdb: %w: %s", failed, output)
@@ -139,7 +146,7 @@ func postgresCredential(dir string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, os.Chown(dir, int(uid), int(gid))
 }
 
-func (p *postgres) waitReady(dir string, command func(string, ...string) *exec.Cmd) error {
+func (p *postgres) waitReady(dir, port string, command func(string, ...string) *exec.Cmd) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	var lastErr error
@@ -149,7 +156,7 @@ func (p *postgres) waitReady(dir string, command func(string, ...string) *exec.C
 			return fmt.Errorf("PostgreSQL ended with %s before it was ready", p.cmd.ProcessState)
 		default:
 		}
-		conn, err := net.Dial("unix", filepath.Join(dir, postgresSocket))
+		conn, err := net.Dial("unix", filepath.Join(dir, ".s.PGSQL."+port))
 		if err != nil {
 			lastErr = err
 			continue

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -26,14 +25,9 @@ type proxy struct {
 	copies sync.WaitGroup
 }
 
-// startProxy listens in dir, and forwards connections to the socket target, which has the same name.
-func startProxy(dir, target string, delay time.Duration) (*proxy, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	socket := filepath.Join(dir, filepath.Base(target))
-	_ = os.Remove(socket)
-	l, err := net.Listen("unix", socket)
+// startProxy listens at address, and forwards connections to target.
+func startProxy(network, address, target string, delay time.Duration) (*proxy, error) {
+	l, err := net.Listen(network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +57,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			continue
 		}
-		server, err := net.Dial("unix", p.target)
+		server, err := net.Dial(p.listener.Addr().Network(), p.target)
 		if err != nil {
 			_ = client.Close()
 			continue

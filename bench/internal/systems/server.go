@@ -1,7 +1,6 @@
 package systems
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,19 +118,24 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 		s.database, err = startMariaDB(ctx, dir, filepath.Join(s.Dir, "log-mariadb"))
 	case s.postgres == nil:
 		return []place{first}, nil
+	case s.delay > 0:
+		s.database, first.postgres, err = startManagedPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	default:
-		s.database, err = startPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
+		s.database, err = startPostgres(ctx, first.postgres, postgresPort, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	}
 	if err != nil {
 		return nil, err
 	}
 	if s.delay > 0 {
-		near, socket := filepath.Join(s.Dir, "proxy"), cmp.Or(first.mariadb, filepath.Join(first.postgres, postgresSocket))
-		if s.proxy, err = startProxy(near, socket, s.delay); err != nil {
+		network, near, target := "tcp", "127.0.0.1:0", &first.postgres
+		if s.mariadb {
+			network, near, target = "unix", filepath.Join(s.Dir, "proxy.sock"), &first.mariadb
+		}
+		if s.proxy, err = startProxy(network, near, *target, s.delay); err != nil {
 			s.stopBelow(syscall.SIGQUIT)
 			return nil, err
 		}
-		first.postgres, first.mariadb = near, mariadbSocket(near)
+		*target = s.proxy.listener.Addr().String()
 	}
 	for i := range max(s.instances, 1) {
 		p := first

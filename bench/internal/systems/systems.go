@@ -59,7 +59,7 @@ type onPostgres struct {
 type place struct {
 	data     string // directory
 	socket   string
-	postgres string // directory of PostgreSQL's socket
+	postgres string // PostgreSQL's host:port, or the directory of its socket
 	mariadb  string // MariaDB's socket
 	node     *node  // of a cluster, or nil
 	tenant   string // ends the name of a tenant's own database

@@ -33,7 +33,7 @@ func (s *Server) tenantPlaces(ctx context.Context, first place) (places []place,
 	if err != nil {
 		return nil, err
 	}
-	db, err := startPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"), "-c", "max_connections=1000")
+	db, err := startPostgres(ctx, first.postgres, postgresPort, s.postgres.database, filepath.Join(s.Dir, "log-postgres"), "-c", "max_connections=1000")
 	if err != nil {
 		return nil, err
 	}
