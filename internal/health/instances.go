@@ -111,12 +111,34 @@ func addHosts(ctx context.Context, r *Report, self *Node, roster driver.Roster) 
 	for _, problem := range hosts.Problems {
 		r.add("database-host", nil, "A database host needs attention: "+problem+".", `See "Several hosts" in docs/postgres.md.`)
 	}
-	for _, warning := range hosts.Warnings {
-		r.Notes = append(r.Notes, warningFrom+self.Label()+": "+warning+".")
-	}
+	r.noteWarnings(self, hosts.Warnings)
 	if hosts.Unfinished {
 		r.add("unchecked", nil, "The database hosts could not be compared in time.",
 			"Run keelson status again with a longer --timeout, such as 20s.").Unknown = true
+	}
+}
+
+func addExamination(ctx context.Context, r *Report, self *Node, roster driver.Roster) {
+	ctx, cancel := share(ctx, 0.5)
+	defer cancel()
+	warnings, err := roster.Examine(ctx)
+	if err != nil {
+		r.Notes = append(r.Notes, "The database's cleanup of old rows was not checked: "+describe(err)+".")
+	}
+	r.noteWarnings(self, warnings)
+}
+
+// judgeClocks warns if batches cannot be rebased, because their times are too far apart.
+func (r *Report) judgeClocks() {
+	known := slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return n.ClockAheadSeconds == nil })
+	if len(known) == 0 {
+		return
+	}
+	slices.SortFunc(known, func(a, b Node) int { return cmp.Compare(*a.ClockAheadSeconds, *b.ClockAheadSeconds) })
+	slow, fast := &known[0], &known[len(known)-1]
+	if apart := seconds(*fast.ClockAheadSeconds - *slow.ClockAheadSeconds); apart >= time.Second {
+		r.warn("clocks", nil, "The clock of "+fast.Label()+" is "+units.Span(apart)+" ahead of the clock of "+slow.Label()+
+			", so concurrent writes take more round trips.", "Synchronize the clocks.")
 	}
 }
 
@@ -125,9 +147,7 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	roster := p.Roster()
 	self.ID, _ = roster.Self()
 	addSettings(r, self, roster)
-	for _, warning := range roster.Warnings() {
-		r.Notes = append(r.Notes, warningFrom+self.Label()+": "+warning+".")
-	}
+	r.noteWarnings(self, roster.Warnings())
 	if r.Via = self.ID; !self.Serving {
 		return
 	}
@@ -139,6 +159,7 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 			"Fix the cause that the error names. If it names none, check that the database is not overloaded. Then run keelson status again.").Unknown = true
 		return
 	}
+	addExamination(ctx, r, self, roster)
 	addHosts(ctx, r, self, roster)
 	slices.SortFunc(all, func(a, b driver.Instance) int { return cmp.Compare(a.Silent.Abs(), b.Silent.Abs()) })
 	for _, in := range all {

@@ -23,6 +23,8 @@ func (fixedRoster) Refusal() error       { return nil }
 func (fixedRoster) Limit() string        { return "" }
 func (fixedRoster) Warnings() []string   { return nil }
 
+func (fixedRoster) Examine(context.Context) ([]string, error) { return nil, nil }
+
 func (r fixedRoster) CheckHosts(context.Context) driver.HostCheck { return r.hosts }
 
 func (r fixedRoster) Instances(context.Context) ([]driver.Instance, error) { return r.all, nil }
@@ -93,5 +95,23 @@ func TestUncomparedHostIsReported(t *testing.T) {
 	r.adoptWarnings()
 	if r.Verdict = OK; len(r.Problems) != 0 || r.Conclusion() != "No problem found, but see the warnings." {
 		t.Errorf("a host that is down: %s %+v", r.Conclusion(), r.Problems)
+	}
+}
+
+func TestClocks(t *testing.T) {
+	for _, c := range []struct {
+		a, b *float64
+		want string
+	}{
+		{nil, nil, ""},
+		{new(60.0), nil, ""},
+		{new(60.0), new(60.8), ""}, // only the database's clock is wrong
+		{new(1.0), new(-1.0), "The clock of a is 2 s ahead of the clock of b"},
+	} {
+		r := Report{Nodes: []Node{{Name: "a", ClockAheadSeconds: c.a}, {Name: "b", ClockAheadSeconds: c.b}}}
+		r.judgeClocks()
+		if got, _, _ := strings.Cut(strings.Join(r.Notes, ""), ","); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
 	}
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -48,6 +47,7 @@ func (r *Report) Judge() {
 		r.judgeLazySync(&r.Nodes[i])
 		r.judgeClients(&r.Nodes[i])
 	}
+	r.judgeClocks()
 	r.judgeSpace()
 	r.judgeProtection()
 	r.judgePurges()
@@ -304,12 +304,7 @@ func (r *Report) judgeResources(n *Node) {
 		r.add("issuer", n, "No CA in the --peer-trusted-ca-file of "+n.Label()+" has signed its peer certificate, so the nodes may fail to reconnect.",
 			"Add the certificate's CA to that file on every node. keelson reads it without a restart.")
 	}
-	for _, use := range slices.Sorted(maps.Keys(n.Certificates)) {
-		if left := n.Certificates[use].Sub(r.Time); left < certificateNotice {
-			r.add("certificate", n, fmt.Sprintf("The %s certificate of %s %s.", use, n.Label(), expiry(left)),
-				"Replace its file; keelson reads the new one without a restart. If --auto-tls or --peer-auto-tls made it, move it out of <data-dir>/fixtures and restart.")
-		}
-	}
+	r.judgeExpiry(n)
 	if n.Stalled {
 		r.add("disk-stalled", n, "A write to the database of "+n.Label()+" hangs.", "Check the disk of its data directory. The node catches up when the disk responds.")
 	}

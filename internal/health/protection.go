@@ -111,7 +111,7 @@ func (r *Report) judgeProtection() {
 // hideLocations removes what a tenant must not learn.
 func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
-		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient = nil, nil, nil
+		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
 		if n.Purge != nil {
 			n.Purge.hide()
 		}

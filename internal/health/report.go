@@ -114,6 +114,9 @@ type Node struct {
 	MemoryAllowed int64 `json:"memory_allowed_bytes,omitempty"` // only if the server plans to use more
 
 	ExpiringClient *ClientCertificate `json:"expiring_client,omitempty"` // the first to expire; hidden from tenants
+	RefusedClient  *ClientCertificate `json:"refused_client,omitempty"`  // it could not connect again; hidden from tenants
+
+	ClockAheadSeconds *float64 `json:"clock_ahead_seconds,omitempty"` // of the database's clock
 
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use
@@ -153,6 +156,7 @@ type Node struct {
 type ClientCertificate struct {
 	Subject string    `json:"subject"`
 	Expires time.Time `json:"expires"`
+	Refusal string    `json:"refusal,omitempty"`
 }
 
 // Disk is the file system of a data directory.

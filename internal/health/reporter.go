@@ -157,6 +157,9 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 		self.History, self.MovedTo = p.History(), p.MovedTo()
 	}
 	self.TimeRead(reading, p.fence)
+	if p.Roster != nil && self.Serving { // before the metrics, which it updates
+		addLogin(reading, &r, &self, p.Roster())
+	}
 	metrics, err := p.read(&self)
 	asking.Wait()
 	self.Witness = witnessOf(w)
@@ -229,6 +232,11 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	if p.ReadError != nil {
 		if err := p.ReadError(); err != nil {
 			n.ReadError = describe(err)
+		}
+	}
+	if p.Roster != nil {
+		if ahead := p.Roster().ClockAhead(); ahead != nil {
+			n.ClockAheadSeconds = new(ahead.Seconds())
 		}
 	}
 	if p.LostWrites != nil {

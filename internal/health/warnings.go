@@ -1,7 +1,6 @@
 package health
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -24,6 +23,13 @@ func (r *Report) warn(code string, n *Node, text, next string) {
 
 // Note returns a warning as it is among the notes.
 func (p Problem) Note() string { return strings.TrimSpace(p.Text + " " + p.Next) }
+
+// noteWarnings adds a server's warnings about its database; see adoptWarnings.
+func (r *Report) noteWarnings(self *Node, warnings []string) {
+	for _, warning := range warnings {
+		r.Notes = append(r.Notes, warningFrom+self.Label()+": "+warning+".")
+	}
+}
 
 // adoptWarnings lists the warnings about a shared database, which servers send as notes.
 func (r *Report) adoptWarnings() {
@@ -57,14 +63,6 @@ func (r *Report) judgeLazySync(n *Node) {
 	if n.LazyDegraded {
 		r.warn("lazy-sync", n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",
 			"Free 8 MiB there, but delete no file named keelson-*. If this has not cleared a minute later, restart keelson.")
-	}
-}
-
-// judgeClients only warns, since the client may have a new certificate for its next connection.
-func (r *Report) judgeClients(n *Node) {
-	if c := n.ExpiringClient; c != nil {
-		r.warn("client-certificate", n, fmt.Sprintf("the certificate of the client %q %s.", c.Subject, expiry(c.Expires.Sub(r.Time))),
-			"Renew it, and restart that client. kubeadm does not renew it for you: see docs/kubernetes/kubeadm.md.")
 	}
 }
 

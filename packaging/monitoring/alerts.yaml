@@ -213,7 +213,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.certificate }} certificate of keelson on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: "Replace its file. keelson reads the new one without a restart."
+          runbook: "Renew it as `keelson status` describes. keelson needs no restart."
 
       # The remaining findings: the excluded codes have their own alerts above.
       - alert: KeelsonProblem

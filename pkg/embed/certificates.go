@@ -77,6 +77,18 @@ func (s *Server) expiringClient() *health.ClientCertificate {
 	return &health.ClientCertificate{Subject: cert.Subject.String(), Expires: cert.NotAfter}
 }
 
+// refusedClient returns nil unless a connected client could not connect again.
+func (s *Server) refusedClient() *health.ClientCertificate {
+	if s.certs == nil {
+		return nil
+	}
+	cert, refusal := s.certs.RefusedClient()
+	if refusal == nil {
+		return nil
+	}
+	return &health.ClientCertificate{Subject: cert.Subject.String(), Expires: cert.NotAfter, Refusal: refusal.Error()}
+}
+
 // expiryCollector shows when the certificates in use expire.
 type expiryCollector struct{ server *Server }
 
@@ -90,6 +102,11 @@ func (e expiryCollector) Describe(ch chan<- *prometheus.Desc) { ch <- certExpiry
 func (e expiryCollector) Collect(ch chan<- prometheus.Metric) {
 	e.collect(ch, e.server.certs, "server", "client-ca")
 	e.collect(ch, e.server.peerCerts(), "peer", "peer-ca")
+	if shared, ok := e.server.backend.newest().data.(hasRoster); ok {
+		for use, at := range shared.Roster().Certificates() {
+			ch <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, float64(at.Unix()), use)
+		}
+	}
 }
 
 func (expiryCollector) collect(ch chan<- prometheus.Metric, certs *listen.Certs, certName, caName string) {

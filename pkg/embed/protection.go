@@ -53,7 +53,7 @@ func (s *Server) protectionRecord() protection.Record {
 func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
 	s.describeSpace(n)
-	n.ExpiringClient = s.expiringClient()
+	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.Purge = s.backend.newest().describePurge()
 	n.Origin = s.set.backups.Origin()
 	if h := s.backend.history; h != nil && h.Active() {

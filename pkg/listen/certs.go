@@ -53,7 +53,7 @@ type Certs struct {
 	hadIssuer    bool         // at the start, a trusted CA had signed the own certificate
 	first        *certState   // at the start
 	readsStarted atomic.Int64 // the number of the newest read of the files
-	clients      sync.Map     // the *x509.Certificate of each open *countedConn that has one
+	clients      sync.Map     // the []*x509.Certificate of each open *countedConn that has shown any
 
 	mu       sync.Mutex   // guards what follows
 	lastRead int64        // the number of the last read that has ended

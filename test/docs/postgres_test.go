@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -106,6 +107,61 @@ func TestPostgresPage(t *testing.T) {
 		t.Errorf("what was restored into an empty schema: %s", out)
 	}
 	afterDisaster(t, m, one)
+	laterYears(t, page)
+}
+
+// laterYears follows the page through a major upgrade and a point-in-time restore.
+func laterYears(t *testing.T, page *docspage.Page) {
+	const upgrade = "A major upgrade"
+	old, fresh := pgtest.ForTest(t, "wal_level=logical"), pgtest.ForTest(t)
+	m := docspage.NewMachine(t, []string{"etcdctl"})
+	m.Mkdir("/run")
+	m.Link("pg_dump", old.Program("pg_dump"))
+	m.Link("psql", old.Program("psql"))
+	m.Setenv("OLD_URL", old.URL("postgres"))
+	m.Setenv("NEW_URL", fresh.URL("postgres"))
+	m.Setenv("RESTORED_URL", fresh.URL("restored"))
+	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/a.sock"))
+	const serve = "keelson --listen-client-urls=unix:///run/a.sock --continuous-backup=/backup/log --datastore="
+	a := m.Serve(serve + `"$OLD_URL"`)
+	m.Run("etcdctl put copied 1")
+	m.Run(`pg_dump --schema-only --schema=keelson "$OLD_URL" | psql "$NEW_URL"`)
+	m.Run(`psql "$OLD_URL" -c 'CREATE PUBLICATION upgrade FOR ALL TABLES'`)
+	m.Run(`psql "$NEW_URL" -c "CREATE SUBSCRIPTION upgrade CONNECTION '$OLD_URL' PUBLICATION upgrade"`)
+	m.Run("etcdctl put streamed 2")
+	before := m.Run("etcdctl get --prefix '' -w json")
+	testaid.Must(t, a.Stop())
+	verify, disable := page.Take(t, upgrade, "keelson verify"), page.Take(t, upgrade, "ALTER SUBSCRIPTION")
+	harness.Eventually(t, "the databases match", func() bool {
+		_, err := m.Try(verify)
+		return err == nil
+	})
+	if out, err := m.Try(serve + `"$NEW_URL"`); err == nil || !strings.Contains(out, strings.TrimSuffix(disable, ";")) {
+		t.Fatalf("a start on the subscriber: %v, %s", err, out)
+	}
+	m.Run(`psql "$NEW_URL" -c '` + disable + `'`)
+	m.Run(`psql "$NEW_URL" -c 'CREATE DATABASE restored TEMPLATE postgres'`)
+	a = m.Serve(serve + `"$NEW_URL"`)
+	if after := m.Run("etcdctl get --prefix '' -w json"); after != before {
+		t.Errorf("before the upgrade: %s\nafter it: %s", before, after)
+	}
+
+	m.Run("etcdctl put later 3")
+	harness.Eventually(t, "the backup has the later write", func() bool {
+		_, err := m.Try("keelson get --raw later --from=/backup/log")
+		return err == nil
+	})
+	testaid.Must(t, a.Stop())
+	m.Serve(serve + `"$RESTORED_URL"`)
+	reported := func() bool {
+		out, _ := m.Try("keelson status")
+		return strings.Contains(out, "--acknowledge")
+	}
+	harness.Eventually(t, "the rollback is reported", reported)
+	_, _ = m.Try(page.Take(t, "A point-in-time restore", "keelson status")) // the backup may still be starting
+	if keys := strings.Fields(m.Run("etcdctl get --prefix '' --keys-only")); reported() || strings.Join(keys, " ") != "copied streamed" {
+		t.Errorf("after the restore, the keys are %q, or the rollback is still reported", keys)
+	}
 }
 
 // TestManagedPostgresPage: after the SQL for IAM, keelson's role has rds_iam, and the

@@ -37,7 +37,28 @@ type Roster interface {
 
 	// CheckHosts compares the hosts of the URL, or returns a recent comparison if ctx leaves too little time.
 	CheckHosts(ctx context.Context) HostCheck
+
+	// Examine asks the database for further warnings, such as a vacuum that is held back.
+	Examine(ctx context.Context) ([]string, error)
+
+	// Certificates returns when those that logins depend on expire, by use. It does no I/O.
+	Certificates() map[string]time.Time
+
+	// CheckCertificates logs in again if that could change Certificates, and returns why that is
+	// refused. Open connections would hide it.
+	CheckCertificates(ctx context.Context) error
+
+	// ClockAhead returns how far this machine's clock is ahead of the database's. It returns nil
+	// if that is unknown, or if the log does not rebase. It does no I/O.
+	ClockAhead() *time.Duration
 }
+
+// The uses of a database's certificates.
+const (
+	DatabaseCertificate       = "database"
+	DatabaseCA                = "database-ca"
+	DatabaseClientCertificate = "database-client"
+)
 
 // Instance is what the database knows of one server.
 type Instance struct {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -119,6 +120,9 @@ func (r Selection) Unread() []string { return slices.Sorted(maps.Values(r.unread
 
 // Select returns the host for a new connection. A single host is not probed.
 func (s *Selector) Select(ctx context.Context, hosts []string) (string, error) {
+	if err := lookup.Await(ctx, hosts...); err != nil {
+		return "", err
+	}
 	if len(hosts) == 1 {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -54,7 +54,7 @@ func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
 
 // Append implements eventlog.Log.
 func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
-	return l.write(ctx, func() error {
+	return l.write(ctx, func(ctx context.Context) error {
 		a, err := l.prepare(ctx, batch)
 		if err != nil {
 			return err
@@ -63,15 +63,25 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 	})
 }
 
+type committerKey struct{}
+
+func asCommitter(ctx context.Context) context.Context {
+	return context.WithValue(ctx, committerKey{}, true)
+}
+
+// IsCommitter reports whether a call appends or reads the tail. All writes wait for such a call.
+func IsCommitter(ctx context.Context) bool { return ctx.Value(committerKey{}) != nil }
+
 // write runs fn, which appends, and reports its result.
-func (l *Log) write(ctx context.Context, fn func() error) error {
+func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
+	ctx = asCommitter(ctx)
 	err := l.Ready(ctx)
 	if err == nil {
 		// Without this, each unanswered append would leave another connection waiting on the server.
 		err = l.settle(ctx)
 	}
 	if err == nil {
-		err = fn()
+		err = fn(ctx)
 	}
 	if errors.Is(err, l.ErrUnavailable) {
 		l.suspectLocks()
@@ -140,7 +150,7 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 	err = l.Retry(ctx, l.appendTimeout(a), func(ctx context.Context) error {
 		var sent time.Time
 		err := l.Pool.With(ctx, func(c Conn) (err error) {
-			if err := l.checkEmptied(ctx, c); err != nil {
+			if err := l.checkEmptiedOnce(ctx, c); err != nil {
 				return err
 			}
 			sent = time.Now()

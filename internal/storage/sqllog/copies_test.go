@@ -4,6 +4,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -114,6 +116,61 @@ func TestLogicalSubscriber(t *testing.T) {
 	}
 	writeTo(publisher)
 	testaid.Must(t, source.Stop())
-	subscriber.exec(t, "ALTER SUBSCRIPTION NAME DISABLE")
+	subscriber.exec(t, subscriber.createUser, subscriber.grantRows)
+	refuses := func(url, advice string) {
+		t.Helper()
+		err := postgres.CheckImport(t.Context(), postgres.ImportOptions{URL: url, Replace: true})
+		if err == nil || !strings.HasSuffix(err.Error(), subscriber.expand(advice)) {
+			t.Errorf("a single host: %v, want %q", err, advice)
+		}
+	}
+	const disable = "ALTER SUBSCRIPTION NAME DISABLE"
+	refuses(subscriber.as("NAME:first"), disable)
+	refuses(subscriber.behindPooler(t).url(subscriber.name), disable)
+	subscriber.exec(t, disable)
 	writeTo(subscriber)
+
+	subscriber.exec(t, "REVOKE SELECT (subenabled) ON pg_subscription FROM PUBLIC")
+	defer subscriber.exec(t, "GRANT SELECT (subenabled) ON pg_subscription TO PUBLIC")
+	refuses(subscriber.as("NAME:first"), "drop the subscription")
+	subscriber.exec(t, "ALTER SUBSCRIPTION NAME SET (slot_name = NONE)", "DROP SUBSCRIPTION NAME")
+	subscriber.load(t, subscriber.as("NAME:first"), sharedtest.Quiet())
+}
+
+// TestDumpAfterStart: a dump adds no records to tables that keelson has made, but it fills its own tables and truncated ones.
+func TestDumpAfterStart(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	d, file := sharedServer(t, "postgres").fresh(), filepath.Join(t.TempDir(), "dump")
+	run := func(program string, args ...string) string {
+		out, _ := exec.CommandContext(t.Context(), d.pg.Program(program), append(args, "--dbname="+d.pg.URL("postgres"))...).CombinedOutput()
+		return string(out)
+	}
+	withRecord(t, d, d.url(d.name))
+	run("pg_dump", "--format=custom", "--schema="+d.name, "--file="+file)
+	for _, c := range []struct {
+		sql      string
+		restores []string
+		records  int
+	}{
+		{"", []string{"--no-owner"}, 0},
+		{"", []string{"--data-only"}, 0},
+		{"", []string{"--clean"}, 1},
+		{"DROP SCHEMA NAME CASCADE", []string{"--schema-only", "--data-only"}, 1},
+		{"TRUNCATE NAME.log, NAME.head, NAME.kept, NAME.name", []string{"--data-only"}, 1},
+	} {
+		d.exec(t, "DROP SCHEMA NAME CASCADE")
+		testaid.Must(t, d.load(t, d.url(d.name), sharedtest.Quiet()).Close())
+		d.exec(t, c.sql)
+		var out string
+		for _, flag := range c.restores {
+			out += run("pg_restore", flag, file)
+		}
+		var records int
+		testaid.Must(t, d.admin.QueryRow(d.expand("SELECT count(*) FROM NAME.log")).Scan(&records))
+		if records != c.records || strings.Contains(out, "before you load a dump") != (records == 0) {
+			t.Fatalf("%+v: %d records\n%s", c, records, out)
+		}
+		testaid.Must(t, d.load(t, d.url(d.name), sharedtest.Quiet()).Close())
+	}
 }

@@ -160,6 +160,11 @@ type Conn interface {
 	Reader
 	Writer
 	Leases
+
+	// Serial is that of the connection's SettingsCheck.
+	Serial() int64
+	// Examine looks for trouble that builds up slowly. It is too costly for a SettingsCheck.
+	Examine(ctx context.Context) (warnings []string, err error)
 }
 
 // Reader reads the log.

@@ -149,3 +149,19 @@ func (l *Log) lockPeriodic() (done func()) {
 		return func() {}
 	}
 }
+
+// Repeat calls fn between other periodic work, until ctx ends.
+func (l *Log) Repeat(ctx context.Context, interval time.Duration, fn func(context.Context)) {
+	for {
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return
+		}
+		done := l.lockPeriodic()
+		bounded, cancel := context.WithTimeout(ctx, l.Timeout)
+		fn(bounded)
+		cancel()
+		done()
+	}
+}

@@ -168,6 +168,15 @@ func (l *Log) checkEmptied(ctx context.Context, q Querier) error {
 	return nil
 }
 
+// checkEmptiedOnce is checkEmptied for the committer, which leaves newer connections to the next
+// query for the head: a crash would have ended c, too.
+func (l *Log) checkEmptiedOnce(ctx context.Context, c Conn) error {
+	if c.Serial() <= l.verified.Load() {
+		return nil
+	}
+	return l.checkEmptied(ctx, c)
+}
+
 // Resume makes the choice of a host, and Load, compare the database with what previous has
 // seen. It must precede the first connection.
 func (l *Log) Resume(previous *Log) {

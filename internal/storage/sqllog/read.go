@@ -14,6 +14,7 @@ import (
 // Tail implements eventlog.Log. It returns fewer batches than requested if they have
 // several megabytes.
 func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
+	ctx = asCommitter(ctx)
 	if err := l.AcquireReader(ctx); err != nil {
 		return nil, err
 	}

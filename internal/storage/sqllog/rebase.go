@@ -25,7 +25,7 @@ var errNotRebased = fmt.Errorf("%w: the batch cannot be rebased", eventlog.ErrSt
 
 // AppendRebased is a rebase.Func, for drivers whose Conn.Append supports Append.Rebase.
 func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms rebase.Terms) (stored []eventlog.Batch, err error) {
-	err = l.write(ctx, func() error {
+	err = l.write(ctx, func(ctx context.Context) error {
 		past := l.Seen()
 		a, err := l.prepareAt(batch, past.Given)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -64,6 +65,10 @@ func TestWritableReplica(t *testing.T) {
 	retryUntil(t, func() error {
 		return replica.admin.QueryRow("SELECT 1 FROM d.keelson_log WHERE seq = 1").Scan(new(int))
 	})
+	alone, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: time.Minute, Logger: sharedtest.Quiet()})
+	testaid.Must(t, err)
+	defer alone.Close()
+	examines(t, alone.Roster(), "STOP REPLICA")
 	testaid.Must(t, primary.Kill())
 	retryUntil(t, func() error {
 		_, err := log.Head(t.Context())
@@ -76,5 +81,6 @@ func TestWritableReplica(t *testing.T) {
 		return nil
 	})
 	replica.exec(t, "STOP REPLICA")
+	examines(t, alone.Roster(), "")
 	retryUntil(t, func() error { _, err := log.Head(t.Context()); return err })
 }

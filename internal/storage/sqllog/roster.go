@@ -2,6 +2,7 @@ package sqllog
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -130,4 +131,31 @@ func (r roster) CheckHosts(ctx context.Context) driver.HostCheck {
 		return driver.HostCheck{}
 	}
 	return r.log.Hosts.Check(ctx)
+}
+
+func (r roster) Certificates() map[string]time.Time { return r.log.Monitor.Certificates.Expiry() }
+
+func (r roster) ClockAhead() *time.Duration { return r.log.Monitor.Latest().ClockAhead }
+
+func (r roster) CheckCertificates(ctx context.Context) error {
+	if !r.log.Monitor.Certificates.stale() {
+		return nil
+	}
+	p, err := r.log.Hosts.Prober.Probe(ctx, r.log.Hosts.Latest().Host)
+	if err == nil {
+		p.Close()
+		return nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) || r.log.Errors.Class(err).Busy {
+		return nil
+	}
+	return err
+}
+
+func (r roster) Examine(ctx context.Context) (warnings []string, err error) {
+	err = r.with(ctx, func(c Conn) (err error) {
+		warnings, err = c.Examine(ctx)
+		return err
+	})
+	return warnings, err
 }

@@ -12,7 +12,7 @@ import (
 
 // Server settings can change at any time, and pooled connections may lead to different
 // hosts. So each connection is checked when it is made, and again when it leaves the pool
-// after its last check has expired. There is no timer: an unused connection costs nothing.
+// after its last check has expired. An unused connection costs nothing.
 // Settings that can invalidate the very next commit are tested by the append statement.
 
 const (
@@ -32,6 +32,8 @@ type Findings struct {
 	Refusal   error  // a setting for which writes are refused, whether or not Read fails
 	Limit     string // a setting that fails large writes and prevents a restart
 	Clustered bool   // a setting could let this node split from its cluster
+
+	ClockAhead *time.Duration // see driver.Roster
 }
 
 // SettingsCheck is the check of one connection. It belongs to the connection's user.
@@ -43,11 +45,27 @@ type SettingsCheck struct {
 	Probe bool
 
 	expires time.Time
+	serial  int64
+}
+
+// Serial is the number of the connection among those that have passed their check, or 0.
+func (c *SettingsCheck) Serial() int64 { return c.serial }
+
+// ExpireWithin makes the check due now if it would be due within d, and reports whether it is.
+func (c *SettingsCheck) ExpireWithin(d time.Duration) bool {
+	due := time.Until(c.expires) <= d
+	if due {
+		c.expires = time.Time{}
+	}
+	return due
 }
 
 // SettingsMonitor runs the checks of a log's connections. The zero value is ready for use.
 type SettingsMonitor struct {
 	connections atomic.Int64 // how many new connections have passed their check
+	roundTrip   atomic.Int64
+
+	Certificates Certificates
 
 	mu     sync.Mutex
 	latest Findings             // mu
@@ -71,8 +89,9 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 	if err != nil {
 		return err
 	}
-	if c.expires.IsZero() {
-		m.connections.Add(1)
+	m.roundTrip.Store(int64(time.Since(now)))
+	if c.serial == 0 {
+		c.serial = m.connections.Add(1)
 	}
 	c.expires = now.Add(checkTerm)
 	if found.Clustered {
@@ -86,6 +105,9 @@ func (m *SettingsMonitor) Check(ctx context.Context, c *SettingsCheck, logger *l
 	}
 	return nil
 }
+
+// RoundTrip returns how long the latest check took.
+func (m *SettingsMonitor) RoundTrip() time.Duration { return time.Duration(m.roundTrip.Load()) }
 
 // Warn logs a warning unless it is a repetition, or logger is nil.
 func (m *SettingsMonitor) Warn(logger *logrus.Entry, warning string) {

@@ -43,7 +43,7 @@ type turn struct {
 // AppendInTurn is an eventlog.TurnFunc.
 func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error {
 	t := &turn{after: after, build: build}
-	return l.write(ctx, func() error {
+	return l.write(ctx, func(ctx context.Context) error {
 		var result error
 		err := l.Retry(ctx, l.Timeout, func(waiting context.Context) error {
 			result = l.Pool.With(waiting, func(c Conn) error { return l.runTurn(ctx, waiting, c, t) })
@@ -70,7 +70,7 @@ func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build f
 
 // runTurn makes the round trips of t. waiting limits all but the append.
 func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
-	if err := l.checkEmptied(waiting, c); err != nil {
+	if err := l.checkEmptiedOnce(waiting, c); err != nil {
 		return err
 	}
 	err := l.holdTurn(ctx, waiting, c, t)

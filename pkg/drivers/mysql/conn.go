@@ -7,6 +7,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
@@ -81,6 +83,7 @@ func (c *connector) config() (*mysql.Config, error) {
 	cfg.InterpolateParams = true // one round trip per statement
 	cfg.MultiStatements = true   // two round trips per turn
 	cfg.ClientFoundRows = true
+	cfg.DialFunc = new(lookup.Dialer).DialContext
 	cfg.MaxAllowedPacket = maxStatement // the server's limit is known only after it has answered
 	cfg.Logger = &mysql.NopLogger{}     // the same errors are returned
 	return cfg, nil
@@ -93,6 +96,7 @@ func (c *connector) configFor(host string) (*mysql.Config, error) {
 		return nil, err
 	}
 	cfg = cfg.Clone()
+	cfg.TLS = c.monitor.Certificates.Observe(host, cfg.TLS)
 	if cfg.Net, cfg.Addr = "tcp", host; c.set.socket != "" {
 		cfg.Net, cfg.TLS = "unix", nil
 	}
@@ -141,6 +145,9 @@ func dial(ctx context.Context, cfg *mysql.Config) (driver.Conn, error) {
 		return nil, err
 	}
 	conn, err := one.Connect(ctx)
+	if errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*net.OpError)) { // which names its step
+		err = fmt.Errorf("logging in at %s: %w", cfg.Addr, err)
+	}
 	if errors.Is(err, mysql.ErrNativePassword) && fips140.Enforced() {
 		err = fmt.Errorf("%w: the server asks for mysql_native_password, whose SHA-1 GODEBUG=fips140=only forbids: use fips140=on", ErrURL)
 	}

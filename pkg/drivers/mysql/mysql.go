@@ -71,7 +71,7 @@ func open(ctx context.Context, opt Options, previous *Log, imports bool) (*Log, 
 	if previous != nil {
 		l.core.Resume(previous.core)
 	}
-	// A silent host may use up a call's timeout. Errors recur below.
+	// A slow name server or a silent host may use up a call's timeout. Errors recur below.
 	_, _ = l.connector.selectHost(ctx)
 	err = l.try(ctx, l.checkServer)
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -78,6 +79,7 @@ func (p Place) judge(ctx context.Context, writer bool) sqllog.Findings {
 	l := newLog(set, Options{Logger: logrus.NewEntry(quiet)})
 	defer func() { _ = l.Close() }() // it is open
 	l.connector.create = false
+	_ = lookup.Await(ctx, set.hosts...) // errors recur below
 	ctx, cancel := context.WithTimeout(ctx, 3*connectTimeout)
 	defer cancel()
 	c, err := l.pool.Conn(ctx)

@@ -138,6 +138,14 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 	return rows.Err()
 }
 
+func (c conn) Serial() (serial int64) {
+	_ = c.my.Raw(func(raw any) error { // on a closed connection, the next statement fails
+		serial = raw.(*preparedConn).check.Serial()
+		return nil
+	})
+	return serial
+}
+
 func (conn) List(numbers ...int64) []any {
 	args := make([]any, len(numbers))
 	for i, n := range numbers {

@@ -2,15 +2,11 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -57,52 +53,6 @@ const (
 	notifyTimeout = 10 * time.Millisecond
 )
 
-// session is the state of a connection of the pool.
-type session struct {
-	warning string // the server's last warning; belongs to whoever has the connection
-
-	// appending stops pgx from sending a cancel request. pgx sends one for every
-	// statement that it gives up.
-	appending atomic.Bool
-}
-
-const sessionKey = "keelson"
-
-var errNoCancel = errors.New("an append is not cancelled")
-
-// noteSessions gives each new connection of the pool a session.
-func noteSessions(pool *pgxpool.Config) {
-	before := pool.BeforeConnect
-	pool.BeforeConnect = func(ctx context.Context, c *pgx.ConnConfig) error {
-		if before != nil {
-			if err := before(ctx, c); err != nil {
-				return err
-			}
-		}
-		s := &session{}
-		dial, after := c.DialFunc, c.AfterConnect
-		c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
-			if s.appending.Load() { // it is connected already, so this is a cancel request
-				return nil, errNoCancel
-			}
-			return dial(ctx, network, address)
-		}
-		c.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
-			if castsDoubt(n) {
-				s.warning = n.Message
-			}
-		}
-		c.AfterConnect = func(ctx context.Context, pc *pgconn.PgConn) error {
-			pc.CustomData()[sessionKey] = s
-			if after != nil {
-				return after(ctx, pc)
-			}
-			return nil
-		}
-		return nil
-	}
-}
-
 // castsDoubt reports whether n may mean that a commit has not reached the standby. Near
 // wraparound, the server warns in every transaction that writes, long before it refuses any.
 // auto_explain may be set to log plans as warnings.
@@ -120,7 +70,7 @@ func (e *warnedError) Error() string {
 
 // commit runs fn, which commits on c. If it returns no error, the commit is durable.
 func commit(c *pgx.Conn, fn func() error) error {
-	s := c.PgConn().CustomData()[sessionKey].(*session)
+	s := sessionOf(c)
 	s.warning = ""
 	if err := fn(); err != nil || s.warning == "" {
 		return err
@@ -131,7 +81,7 @@ func commit(c *pgx.Conn, fn func() error) error {
 // commitAppend is commit for an Append. If fn gives up, the server goes on with the
 // statement, and the connection is lost.
 func commitAppend(c *pgx.Conn, fn func() error) error {
-	s := c.PgConn().CustomData()[sessionKey].(*session)
+	s := sessionOf(c)
 	s.appending.Store(true)
 	err := commit(c, fn)
 	if c.IsClosed() {

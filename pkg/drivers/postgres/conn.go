@@ -22,18 +22,22 @@ func (l *Log) try(ctx context.Context, fn func(context.Context, *pgx.Conn) error
 
 // with runs fn with a connection of the pool. fn must end the transactions that it begins.
 func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
-	c, err := l.pool.Acquire(ctx)
-	if err != nil {
-		return cmp.Or(l.Check(), withoutTLSProbe(err))
-	}
-	defer c.Release() // closes a connection that is in a transaction
-	if err := fn(c.Conn()); err != nil {
+	connected := false
+	err := l.pool.with(ctx, func(c *pgx.Conn) error {
+		connected = true
+		err := fn(c)
 		if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
 			l.set.proxied.Store(true)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return checkIdle(c)
+	})
+	if !connected {
+		return cmp.Or(l.Check(), err)
 	}
-	return checkIdle(c.Conn())
+	return err
 }
 
 // disconnect closes a connection that has nothing to commit.
@@ -119,6 +123,8 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 	}
 	return err
 }
+
+func (c conn) Serial() int64 { return sessionOf(c.pg).check.Serial() }
 
 func (conn) List(numbers ...int64) []any { return []any{numbers} }
 

@@ -8,6 +8,8 @@
 // that the position has moved. In stricter modes, and in compatible databases, the server
 // reports a serialization failure. Both become ErrStale.
 //
+// The committer keeps one connection of the pool to itself (warm.go).
+//
 // Notifications wake the other instances after each commit (notify.go). A notification
 // may be lost, so the instances also poll.
 //

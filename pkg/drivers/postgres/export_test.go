@@ -55,6 +55,9 @@ func (l *Log) EndDeadSessions(ctx context.Context) ([]int64, error) {
 
 // Deallocate drops the prepared statements of all idle sessions, and reports whether there were any.
 func (l *Log) Deallocate(ctx context.Context) (prepared bool, err error) {
+	l.pool.mu.Lock()
+	l.pool.giveUp()
+	l.pool.mu.Unlock()
 	for _, c := range l.pool.AcquireAllIdle(ctx) {
 		results, failed := c.Conn().PgConn().Exec(ctx, "SELECT name FROM pg_prepared_statements; DEALLOCATE ALL").ReadAll()
 		c.Release()

@@ -36,13 +36,14 @@ const (
 // moved it, until ctx ends or the log fails. Without it the log does not notice what
 // others write. notify must not block.
 func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error {
-	var listener sync.WaitGroup
-	defer listener.Wait()
+	var background sync.WaitGroup
+	defer background.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if l.notifies {
-		listener.Go(func() { l.listen(ctx, notify) })
+		background.Go(func() { l.listen(ctx, notify) })
 	}
+	background.Go(func() { l.core.Repeat(ctx, warmInterval, l.pool.keepWarm) })
 	var before, looked eventlog.Position
 	var unheard time.Time // when the newest batch was found that nobody had announced
 	return l.core.Poll(ctx, notify, func(head eventlog.Position) time.Duration {

@@ -14,10 +14,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
 
-const selectSubscription = `SELECT quote_ident(subname) FROM pg_subscription s JOIN pg_subscription_rel r ON r.srsubid = s.oid
-	JOIN pg_class t ON t.oid = r.srrelid JOIN pg_namespace n ON n.oid = t.relnamespace
-	WHERE s.subenabled AND t.relname = 'log' AND n.nspname = $1 LIMIT 1`
-
 // selectHost restricts c to the host with the newest data.
 func (s *settings) selectHost(ctx context.Context, c *pgx.ConnConfig) error {
 	var hosts []string
@@ -78,20 +74,18 @@ func (s *settings) Probe(ctx context.Context, host string) (*hostselect.Probe, e
 	if err = libpq.Prepare(ctx, c); err == nil {
 		err = c.QueryRow(ctx, "SHOW transaction_read_only").Scan(&readOnly)
 	}
-	var subscription string
+	var promotion string
 	if err == nil && readOnly == "off" {
-		subscription, err = s.subscription(ctx, c)
+		promotion, err = s.promotion(ctx, c)
 	}
 	if err != nil {
 		disconnect(c)
 		return nil, err
 	}
 	var q sqllog.Querier = conn{c, &Log{set: s}}
-	p := &hostselect.Probe{Close: func() { disconnect(c) }}
+	p := &hostselect.Probe{Close: func() { disconnect(c) }, Unwritable: subscriberError(promotion)}
 	if readOnly != "off" {
 		q, p.Unwritable = standbyConn{q}, errReadOnly
-	} else if subscription != "" {
-		p.Unwritable = fmt.Errorf("the database is a logical replica while its subscription %s is enabled", subscription)
 	}
 	p.Reader = sqllog.HostReader{
 		Querier: q, Errors: classifier{}, CountersSQL: selectCounters, LineageSQL: selectLineage, InstancesSQL: selectInstances,
@@ -113,17 +107,4 @@ func (c standbyConn) QueryRow(ctx context.Context, query string, args ...any) sq
 	return sqllog.RowFunc(func(dest ...any) error {
 		return c.Transaction(ctx, func() error { return c.Querier.QueryRow(ctx, query, args...).Scan(dest...) })
 	})
-}
-
-// subscription returns the name of the enabled subscription that fills the log, if any. A
-// subscriber accepts writes, but its publisher never gets them.
-func (s *settings) subscription(ctx context.Context, c *pgx.Conn) (name string, err error) {
-	if isCockroach(c) {
-		return "", nil
-	}
-	err = c.QueryRow(ctx, selectSubscription, s.schema).Scan(&name)
-	if errors.Is(err, pgx.ErrNoRows) || isCode(err, codeNoPrivilege) { // the catalog may be hidden from this role
-		return "", nil
-	}
-	return name, err
 }

@@ -173,8 +173,5 @@ func (s *settings) shrinkWhenIdle() {
 	if _, ok := s.url.Params["pool_health_check_period"]; !ok {
 		s.pool.HealthCheckPeriod = heartbeat.Limit()
 	}
-	// Pings would double the statements of an idle instance.
-	s.pool.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
-		return p.IdleDuration > pollNotified*3/2 && !sqllog.IsPeriodic(ctx)
-	}
+	s.pool.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool { return needsPing(ctx, p.IdleDuration) }
 }

@@ -25,12 +25,13 @@ type Stats struct {
 // Stats returns the present counts.
 func (l *Log) Stats() Stats {
 	s := l.pool.Stat()
+	used, acquires := l.pool.usage()
 	l.notifier.mu.Lock()
 	missed := l.notifier.missed
 	l.notifier.mu.Unlock()
 	return Stats{
-		MaxConns: int(s.MaxConns()), Conns: int(s.TotalConns()), Used: int(s.AcquiredConns()),
-		Opened: s.NewConnsCount(), Acquires: s.AcquireCount(), Waits: s.EmptyAcquireCount(), WaitTime: s.EmptyAcquireWaitTime(),
+		MaxConns: int(s.MaxConns()), Conns: int(s.TotalConns()), Used: used,
+		Opened: s.NewConnsCount(), Acquires: acquires, Waits: s.EmptyAcquireCount(), WaitTime: s.EmptyAcquireWaitTime(),
 		Unnotified: missed, Rebased: l.core.Rebased.Load(), Listening: l.listening.Load(), Lessor: l.Leading(),
 	}
 }

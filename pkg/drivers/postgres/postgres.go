@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,7 +44,7 @@ type Log struct {
 
 	core   *sqllog.Log
 	opt    Options
-	pool   *pgxpool.Pool
+	pool   *warmPool
 	set    *settings
 	logger *logrus.Entry
 
@@ -98,12 +99,13 @@ func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 	if previous != nil {
 		l.core.Resume(previous.core)
 	}
-	// A silent host may use more than a call's timeout. Errors recur below.
+	// A slow name server or a silent host may use more than a call's timeout. Errors recur below.
 	_ = set.beforeConnect(ctx, set.pool.ConnConfig.Copy())
-	noteSessions(set.pool)
-	if l.pool, err = pgxpool.NewWithConfig(ctx, set.pool); err != nil {
+	conns, err := pgxpool.NewWithConfig(ctx, set.pool)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
+	l.pool = &warmPool{Pool: conns, set: set}
 	if err := l.try(ctx, l.checkServer); err != nil {
 		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", set, err)
@@ -162,3 +164,5 @@ func (l *Log) checkServer(ctx context.Context, c *pgx.Conn) error {
 }
 
 func isCockroach(c *pgx.Conn) bool { return c.PgConn().ParameterStatus("crdb_version") != "" }
+
+func isYugabyte(version string) bool { return strings.Contains(version, "-YB-") }

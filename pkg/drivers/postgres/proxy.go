@@ -15,8 +15,6 @@ import (
 // up process IDs, or at the latest by losing a statement. That is harmless, because pgx names a
 // statement after its text: the server refuses it, and the call is retried.
 
-const preparesKey = "keelson/prepares"
-
 // avoidSessionState replaces a query mode that parses and executes in separate round trips.
 func avoidSessionState(c *pgx.ConnConfig) {
 	if c.DefaultQueryExecMode != pgx.QueryExecModeCacheStatement && c.DefaultQueryExecMode != pgx.QueryExecModeDescribeExec {

@@ -284,6 +284,9 @@ func (l *Log) migrateFrom(ctx context.Context, tx pgx.Tx, version int) error {
 		if err := exec(replaceLive + "; " + addClusterID + "; " + createHistoryTable); err != nil {
 			return fmt.Errorf("make the schema: %w", err)
 		}
+		if err := l.refuseDumps(ctx, tx.Conn()); err != nil {
+			return fmt.Errorf("make the schema: %w", err)
+		}
 	}
 	_, err := tx.Exec(ctx, l.qualify(updateVersion), len(migrations))
 	return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -49,21 +50,23 @@ var watched = []string{"fsync", "full_page_writes", "synchronous_commit", "synch
 
 const (
 	minVersion = 13
-	checkKey   = "keelson/settings"
+
+	// clockPrecision limits the time of a query whose answer shows the database's clock.
+	clockPrecision = 200 * time.Millisecond
 )
 
 var errTooOld = errors.New("postgres: the server is too old")
 
 // afterConnect sets up and checks each new connection, before anything else uses it.
 func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
-	c.PgConn().CustomData()[preparesKey] = c.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement
+	sessionOf(c).prepares = c.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement
 	if err := libpq.Prepare(ctx, c); err != nil || isCockroach(c) {
 		return err
 	}
 	if err := checkVersion(c.PgConn().ParameterStatus("server_version")); err != nil {
 		return err
 	}
-	set := setVariables(c)
+	set := selectCatalogRights + "; " + setVariables(c)
 	if s.selector.Replicas { // a hot standby refuses every query while the default is serializable
 		set = "BEGIN ISOLATION LEVEL READ COMMITTED; " + set + "; COMMIT"
 	}
@@ -71,40 +74,39 @@ func (s *settings) afterConnect(ctx context.Context, c *pgx.Conn) error {
 	if err != nil {
 		return fmt.Errorf("set up the session: %w", err)
 	}
-	if !slices.ContainsFunc(results, func(r *pgconn.Result) bool { return len(r.Rows) > 0 }) {
+	results = slices.DeleteFunc(results, func(r *pgconn.Result) bool { return len(r.Rows) == 0 })
+	if len(results) == 1 {
 		s.proxied.Store(true)
 	}
 	if err := s.checkAutocommit(ctx, c); err != nil {
 		return err
 	}
-	old := false
-	check := &sqllog.SettingsCheck{Read: func(ctx context.Context) (sqllog.Findings, error) {
-		found, err := s.readSettings(ctx, c)
+	subscriber := selectSubscriber(s.schema, results[0].Rows[0])
+	check, old := &sessionOf(c).check, false
+	check.Read = func(ctx context.Context) (sqllog.Findings, error) {
+		found, err := s.readSettings(ctx, c, subscriber)
 		if old { // only a new session sees that ALTER ROLE has corrected the setting
 			err = cmp.Or(err, found.Refusal)
 		}
 		old = true
 		return found, err
-	}}
-	c.PgConn().CustomData()[checkKey] = check
+	}
 	return s.monitor.Check(ctx, check, s.logger)
 }
 
-// prepareConn checks a connection that leaves the pool. If it returns false, the pool discards
-// the connection and tries another.
-func (s *settings) prepareConn(ctx context.Context, c *pgx.Conn) (bool, error) {
-	if s.proxied.Load() && c.PgConn().CustomData()[preparesKey].(bool) {
-		return false, nil
+// isFit checks a connection before it is reused.
+func (s *settings) isFit(ctx context.Context, c *pgx.Conn) bool {
+	if s.proxied.Load() && sessionOf(c).prepares {
+		return false
 	}
-	check, ok := c.PgConn().CustomData()[checkKey].(*sqllog.SettingsCheck)
-	return !ok || s.monitor.Check(ctx, check, s.logger) == nil, nil
+	return isCockroach(c) || s.monitor.Check(ctx, &sessionOf(c).check, s.logger) == nil
 }
 
 // checkVersion refuses a server without gen_random_uuid. YugabyteDB reports the version from
 // which it was forked.
 func checkVersion(version string) error {
 	var major int
-	if _, err := fmt.Sscanf(version, "%d", &major); err == nil && major < minVersion && !strings.Contains(version, "-YB-") {
+	if _, err := fmt.Sscanf(version, "%d", &major); err == nil && major < minVersion && !isYugabyte(version) {
 		return fmt.Errorf("%w: it has version %s, and keelson needs PostgreSQL %d or newer", errTooOld, version, minVersion)
 	}
 	return nil
@@ -129,13 +131,15 @@ func setVariables(c *pgx.Conn) string {
 
 // readSettings implements sqllog.SettingsCheck. It prepares no statement, so it works behind
 // a pooler in every query mode.
-func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.Findings, err error) {
+func (s *settings) readSettings(ctx context.Context, c *pgx.Conn, subscriber string) (found sqllog.Findings, err error) {
 	names := slices.Clone(watched)
 	for _, v := range variables {
 		names = append(names, v.name)
 	}
+	asked := time.Now()
 	results, err := c.PgConn().Exec(ctx, "SELECT session_user, current_database(), ("+selectUnlogged(s.schema)+"), ("+selectHidden(s.schema)+"), "+
-		"to_regprocedure('aurora_version()') IS NOT NULL, current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
+		"to_regprocedure('aurora_version()') IS NOT NULL, ("+subscriber+"), (extract(epoch FROM now()) * 1000)::bigint, "+
+		"current_setting('"+strings.Join(names, "', true), current_setting('")+"', true)").ReadAll()
 	if err != nil {
 		return found, err
 	}
@@ -148,9 +152,15 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn) (found sqllog.
 		}
 		return found, err
 	}
+	if err := subscriberError(string(row[5])); err != nil && !s.selector.Replicas {
+		return sqllog.Findings{Refusal: err}, err
+	}
+	if clock, err := strconv.ParseInt(string(row[6]), 10, 64); err == nil && time.Since(asked) < clockPrecision {
+		found.ClockAhead = new(asked.Sub(time.UnixMilli(clock)).Round(clockPrecision))
+	}
 	has := make(map[string]string, len(names))
 	for i, name := range names {
-		has[name] = string(row[5+i])
+		has[name] = string(row[7+i])
 	}
 	s.login.Store(&login{string(row[0]), string(row[1])})
 	warn := func(problem, name, value string) {

@@ -53,6 +53,7 @@ type settings struct {
 	latest sharedlog.Latest[pgx.ConnConfig]
 
 	login    atomic.Pointer[login] // of the latest connection
+	step     atomic.Value          // what that connection was doing last, for errors
 	monitor  sqllog.SettingsMonitor
 	selector hostselect.Selector
 }
@@ -114,44 +115,7 @@ func parseURL(raw string) (*settings, error) {
 		c.ConnectTimeout = connectTimeout
 	}
 	s.selector = hostselect.Selector{Prober: s, Timeout: c.ConnectTimeout}
-	s.pool.BeforeConnect, s.pool.AfterConnect, s.pool.PrepareConn = s.beforePoolConnect, s.afterConnect, s.prepareConn
+	s.pool.BeforeConnect, s.pool.AfterConnect = s.beforePoolConnect, s.afterConnect
+	s.pool.PrepareConn = func(ctx context.Context, c *pgx.Conn) (bool, error) { return s.isFit(ctx, c), nil }
 	return s, nil
-}
-
-// connect makes a connection outside the pool, in the same way as the pool does.
-func (s *settings) connect(ctx context.Context) (*pgx.Conn, error) {
-	config := s.pool.ConnConfig.Copy()
-	if err := s.beforeConnect(ctx, config); err != nil {
-		return nil, err
-	}
-	c, err := pgx.ConnectConfig(ctx, config)
-	if err != nil {
-		return nil, withoutTLSProbe(err)
-	}
-	if err := s.afterConnect(ctx, c); err != nil {
-		disconnect(c)
-		return nil, err
-	}
-	return c, nil
-}
-
-// beforeConnect prepares c, a copy of the pool's configuration, for a new connection.
-func (s *settings) beforeConnect(ctx context.Context, c *pgx.ConnConfig) error {
-	avoidSessionState(c)
-	if err := s.reload(c); err != nil {
-		return err
-	}
-	return s.selectHost(ctx, c)
-}
-
-// reload reads passwords, certificates and services again: they may have been renewed.
-func (s *settings) reload(c *pgx.ConnConfig) error {
-	fresh, err := s.latest.Read(s.url.Config, s.logger)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrURL, err)
-	}
-	c.Host, c.Port, c.TLSConfig, c.Fallbacks = fresh.Host, fresh.Port, fresh.TLSConfig, fresh.Fallbacks
-	c.User, c.Password = fresh.User, fresh.Password
-	c.LookupFunc, c.DialFunc, c.AfterNetConnect = fresh.LookupFunc, fresh.DialFunc, fresh.AfterNetConnect
-	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/secretfile"
 )
 
@@ -54,7 +55,7 @@ func (u *URL) Config() (*pgx.ConnConfig, error) {
 	c.Host, c.Port, c.TLSConfig, c.Fallbacks = places[0].Host, places[0].Port, places[0].TLSConfig, places[1:]
 	c.Database = cmp.Or(c.Database, c.User)
 	c.RuntimeParams = s.runtime()
-	c.DialFunc = s.dial()
+	c.LookupFunc, c.DialFunc = lookup.Host, s.dial()
 	if fips140.Enforced() { // MD5 would panic
 		c.RequireAuth = cmp.Or(c.RequireAuth, "!md5")
 	}
@@ -173,7 +174,7 @@ func (s settings) hosts() ([]host, error) {
 
 // lookupRandom implements load_balance_hosts=random for the addresses of one host.
 func lookupRandom(ctx context.Context, name string) ([]string, error) {
-	addresses, err := net.DefaultResolver.LookupHost(ctx, name)
+	addresses, err := lookup.Host(ctx, name)
 	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	return addresses, err
 }
@@ -299,9 +300,9 @@ func (s settings) signIn(c *pgx.ConnConfig, hosts []host) error {
 	// pgx has one password for all hosts. It reads the password after it has connected,
 	// so the right one can be set then.
 	var names sync.Map // name by address
-	lookup := c.LookupFunc
+	resolve := c.LookupFunc
 	c.LookupFunc = func(ctx context.Context, name string) ([]string, error) {
-		addresses, err := lookup(ctx, name)
+		addresses, err := resolve(ctx, name)
 		for _, address := range addresses {
 			names.Store(address, name)
 		}

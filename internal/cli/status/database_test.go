@@ -1,0 +1,76 @@
+package status_test
+
+import (
+	"crypto/x509"
+	"database/sql"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
+	"github.com/keelson-io/keelson/pkg/listen/certtest"
+)
+
+// tlsDatabase is a server whose certificate is replaced while connections stay open.
+type tlsDatabase struct {
+	url                 string // ends with the parameter for the CA file
+	driver, dsn, reload string
+	own                 func(file string) error
+}
+
+func postgresWithTLS(t *testing.T, dir, port string) tlsDatabase {
+	db := pgtest.ForTest(t, "listen_addresses=127.0.0.1", "port="+port, "ssl_cert_file="+dir+"/db.crt", "ssl_key_file="+dir+"/db.key")
+	d := tlsDatabase{driver: "pgx", dsn: db.URL("postgres"), reload: "SELECT pg_reload_conf()", own: db.Own}
+	d.url = fmt.Sprintf("postgres://%s:%s@127.0.0.1:%s/postgres?sslmode=verify-ca&sslrootcert=", pgtest.User, pgtest.Password, port)
+	d.exec(t, "ALTER SYSTEM SET ssl = on")
+	return d
+}
+
+func mariaDBWithTLS(t *testing.T, dir, port string) tlsDatabase {
+	certtest.New(t).Issue(t, dir, "db")
+	testaid.Must(t, errors.Join(os.Chmod(dir+"/db.crt", 0o644), os.Chmod(dir+"/db.key", 0o644)))
+	db := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve", "ssl-cert="+dir+"/db.crt", "ssl-key="+dir+"/db.key")
+	url := fmt.Sprintf("mysql://%s:%s@127.0.0.1:%s/keelson?ssl-ca=", mytest.User, mytest.Password, port)
+	return tlsDatabase{url: url, driver: "mysql", dsn: db.DSN(""), reload: "FLUSH SSL", own: db.Own}
+}
+
+func (d tlsDatabase) exec(t *testing.T, statement string) {
+	admin, err := sql.Open(d.driver, d.dsn)
+	testaid.Must(t, err)
+	defer admin.Close()
+	testaid.Must(t, clitest.ErrOf(admin.Exec(statement)))
+}
+
+// TestDatabaseCertificates follows a renewal with another CA. Test CAs expire within an hour.
+func TestDatabaseCertificates(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for kind, start := range map[string]func(*testing.T, string, string) tlsDatabase{"postgres": postgresWithTLS, "mysql": mariaDBWithTLS} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			dir, old, fresh := testaid.ShortDir(t), certtest.Named(t, "old"), certtest.Named(t, "new")
+			testaid.Must(t, os.Chmod(dir, 0o755))
+			db := start(t, dir, servertest.FreePort(t))
+			install := func(ca *certtest.Authority, hours time.Duration) {
+				ca.IssueAs(t, dir, "db", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(hours * time.Hour) })
+				testaid.Must(t, errors.Join(db.own(dir+"/db.crt"), db.own(dir+"/db.key")))
+				db.exec(t, db.reload)
+			}
+			install(old, 3*24+1)
+			old.Write(t, dir+"/ca.crt")
+			s := clitest.NewServer(t, "--datastore="+db.url+dir+"/ca.crt")
+			clitest.Settles(t, clitest.ExitFailed, s.Status, "The database certificate", "expires in 3 days", "The database-ca certificate")
+			install(fresh, 90*24)
+			clitest.Settles(t, clitest.ExitFailed, s.Status, "will lose the database when it reconnects", "unknown authority")
+			fresh.Write(t, dir+"/ca.crt")
+			clitest.Settles(t, clitest.ExitFailed, s.Status, "The database-ca certificate", "~The database certificate", "~unknown authority")
+		})
+	}
+}
