@@ -22,7 +22,7 @@ func (s *Server) watchSpace(ctx context.Context) {
 	for running := true; running; running = jobs.Sleep(ctx, spaceInterval) {
 		st := s.backend.newest().store
 		if dir := s.set.place.Directory(); dir != "" && s.set.CompactEarly {
-			st.SetDiskAllowance(headroom.Noise.Allowance(dir, st.Size().Total))
+			st.SetDiskAllowance(headroom.LogAllowance(dir, st.Size().Total, st.LiveBytes()))
 		}
 		room := st.QuotaAlarms(s.backend.decidesQuota)
 		for member := range room {

@@ -141,7 +141,6 @@ const maxAttempts = 128
 // memory in bytes plus its scanCost. If eval needs many uncached values, submit reads them
 // itself, so that other requests do not wait.
 func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) error) error {
-	s.throttle(ctx, cost)
 	var read map[int64][]byte
 	for turn := 1; ; turn++ {
 		r := &request{eval: eval, done: make(chan struct{}), read: read, lastAttempt: turn == maxAttempts}

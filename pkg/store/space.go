@@ -2,8 +2,9 @@ package store
 
 import (
 	"context"
-	"slices"
+	"math/bits"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
@@ -22,18 +23,19 @@ func (s *Store) quotaUsed(st *state) int64 {
 	return s.log.Size().InUse
 }
 
-// oldLimit returns how much old versions may take before an early compaction. As much again can
-// be written while that deletes them.
-func (s *Store) oldLimit(st *state) int64 {
-	room := s.diskRoom.Load()
-	if quota := s.opt.QuotaBytes; quota > 0 {
-		room = min(room, max(quota-st.liveBytes, quota/4)) // a nearly full store must not compact at every write
-	}
-	return room / 2
-}
+func (st *state) oldBytes() int64 { return st.keys.Size() - st.liveBytes }
 
-func (s *Store) crowded(st *state) bool {
-	return s.opt.CompactEarly && st.keys.Size()-st.liveBytes > s.oldLimit(st) && st.trimmed()
+// oldLimit returns how much old versions may take, and for how long a revision should stay
+// readable: kube-apiserver must finish a list, and then watch from its revision.
+func (s *Store) oldLimit(st *state) (limit int64, window time.Duration) {
+	limit = s.diskRoom.Load()
+	if quota := s.opt.QuotaBytes; quota > 0 {
+		limit = min(limit, max(quota-st.liveBytes, quota/4)) // a nearly full store must not compact at every write
+	}
+	if limit <= 4<<20 { // three large objects fill it, so the full window would all but stop their writers
+		return limit, 100 * time.Millisecond
+	}
+	return limit, 30 * time.Second
 }
 
 // minDiskRoom keeps a disk that others have filled from causing constant compactions.
@@ -45,42 +47,133 @@ func (s *Store) SetDiskAllowance(bytes int64) {
 	s.diskRoom.Store(max(bytes-live, live/4, minDiskRoom))
 }
 
-// compactEarly adds a compaction to a batch if old versions take too much space. It keeps the
-// newest of them for slow watchers and paginated lists.
+// sample describes the published state at one time.
+type sample struct {
+	at                 time.Time
+	revision, oldBytes int64
+}
+
+// windowSteps is the number of samples per window, and so limits how often a busy store compacts.
+const windowSteps = 15
+
+// pacer keeps the writes of one window within the limit for old versions.
+type pacer struct {
+	samples  []sample     // oldest first; owned by the committer
+	baseline atomic.Int64 // the oldBytes of samples[0]
+
+	// Writes of similar size share a lane, so that a Pod does not queue behind a noisy large object.
+	// A lane holds the time at which its last write was due, and is empty while a write waits.
+	lanes [5]chan time.Time
+}
+
+func newPacer() *pacer {
+	p := &pacer{}
+	for i := range p.lanes {
+		p.lanes[i] = make(chan time.Time, 1)
+		p.lanes[i] <- time.Time{}
+	}
+	return p
+}
+
+// observe samples st. It returns a revision that was current before the window, or 0.
+func (p *pacer) observe(st *state, window time.Duration) int64 {
+	now := time.Now()
+	for len(p.samples) > 1 && now.Sub(p.samples[1].at) > window {
+		p.samples = p.samples[1:]
+	}
+	if n := len(p.samples); n > 1 && now.Sub(p.samples[n-2].at) < window/windowSteps {
+		p.samples = p.samples[:n-1]
+	}
+	p.samples = append(p.samples, sample{now, st.revision, st.oldBytes()})
+	first := p.samples[0]
+	p.baseline.Store(first.oldBytes)
+	if now.Sub(first.at) <= window {
+		return 0
+	}
+	return first.revision
+}
+
+// compactEarly adds a compaction to a batch if old versions take half of their limit. It spares
+// the window's revisions, unless they exceed the limit: small writes and deletes are not throttled.
 func (s *Store) compactEarly(ev *evaluation) {
-	st := &ev.state
-	if !s.crowded(st) || !s.deleter.idle(st.compacted) {
+	if !s.opt.CompactEarly {
 		return
 	}
-	if ev.compact(st.revisionKeeping(s.oldLimit(st)/4)) == nil && s.earlyNotices.Allow("", time.Hour) {
-		s.opt.Logger.WithField("revision", st.compacted).Info("compacting early, because old versions are filling the quota or the disk; this is logged once an hour")
+	st := &ev.state
+	limit, window := s.oldLimit(st)
+	beforeWindow := s.pacer.observe(s.current(), window)
+	if st.oldBytes() <= limit/2 || !st.trimmed() || !s.deleter.idle(st.compacted) {
+		return
+	}
+	revision := st.revisionKeeping(limit/4, beforeWindow)
+	if st.oldBytes() > limit {
+		revision = max(revision, st.revisionKeeping(limit-limit/4, st.revision))
+	}
+	if revision > 0 && ev.compact(revision) == nil && s.earlyNotices.Allow("", time.Hour) {
+		s.opt.Logger.WithField("revision", st.compacted).Info("compacting early and slowing large writes, because old versions are filling the quota or the disk; this is logged once an hour")
 	}
 }
 
-// revisionKeeping returns the revision at which a compaction leaves about this many bytes of old versions.
-func (st *state) revisionKeeping(bytes int64) int64 {
-	for _, dead := range slices.Backward(st.garbage.superseded) {
+// revisionKeeping returns the revision, up to newest, at which a compaction leaves about this many bytes of old versions.
+func (st *state) revisionKeeping(bytes, newest int64) int64 {
+	left := st.oldBytes()
+	for _, dead := range st.garbage.superseded {
 		if e, ok := st.keys.Get(dead.key); ok {
 			if v, ok := e.at(dead.main - 1); ok {
-				bytes -= v.cost(e.key)
+				left -= v.cost(e.key)
 			}
 		}
-		if bytes < 0 {
-			return dead.main
+		if left <= bytes || dead.main >= newest {
+			return min(dead.main, newest)
 		}
 	}
-	return st.revision
+	return newest
 }
 
-// throttledRate is how many bytes per second a client may write while old versions pile up
-// faster than they are deleted. Small writes, such as lease renewals, hardly notice it.
-const throttledRate = 1 << 20
+// smallWrite is the cost below which a write, such as a Lease or an Event, is never throttled.
+const smallWrite = 2 << 10
 
-func (s *Store) throttle(ctx context.Context, cost int64) {
-	if st := s.current(); s.crowded(st) {
-		ctx, cancel := context.WithTimeout(ctx, time.Duration(min(cost, 2*throttledRate))*time.Second/throttledRate)
-		defer cancel()
-		_ = s.deleter.wait(ctx, st.compacted) // the write proceeds either way
+// writeInterval returns the time between writes of this cost; 0 unless old versions pile up. It grows
+// as they near their limit, which also accounts for other lanes, other servers and slow deletion.
+func (s *Store) writeInterval(cost int64) time.Duration {
+	st := s.current()
+	limit, window := s.oldLimit(st)
+	old := st.oldBytes()
+	if old <= limit/2 && old-s.pacer.baseline.Load() <= limit/4 {
+		return 0
+	}
+	free := max(limit-limit/4-old, limit/32, 1)        // a quarter is left for small writes and bursts
+	share := min(float64(cost)/float64(free)/2, 1.0/5) // below the timeout of a forwarded request
+	return time.Duration(share * float64(window))
+}
+
+// throttle waits until a request may put this many bytes.
+func (s *Store) throttle(ctx context.Context, cost int64) error {
+	if !s.opt.CompactEarly || cost < smallWrite || s.writeInterval(cost) == 0 {
+		return nil
+	}
+	lane := s.pacer.lanes[min((bits.Len64(uint64(cost/smallWrite))-1)/2, len(s.pacer.lanes)-1)]
+	var last time.Time
+	select {
+	case last = <-lane:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { lane <- last }()
+	const tick = 100 * time.Millisecond
+	for {
+		wait := time.Until(last.Add(s.writeInterval(cost)))
+		if wait <= 0 {
+			last = time.Now().Add(max(wait, -tick)) // the next writes make up for a late timer
+			return nil
+		}
+		select {
+		case <-time.After(min(wait, tick)):
+		case <-s.queue.stopped:
+			return ErrStopped
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 }
 

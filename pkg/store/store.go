@@ -158,6 +158,7 @@ type Store struct {
 	quotaNotices  share.Notices   // about users with a full quota
 	earlyNotices  jobs.Limiter    // about early compactions
 	diskRoom      atomic.Int64    // for old versions
+	pacer         *pacer          // for Options.CompactEarly
 	leaseNotices  share.Notices   // about users with too many leases
 }
 
@@ -212,6 +213,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 		jumps:         loading.jumps,
 		values:        &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
 		queue:         newQueue(opt.QueueBytes),
+		pacer:         newPacer(),
 		timeout:       sharedTimeout{limit: opt.RequestTimeout},
 		prefetchKey:   make(chan string, 1),
 		hashSlot:      make(chan struct{}, 1),
@@ -355,6 +357,9 @@ func (s *Store) loadTxnValues(ctx context.Context, parts ...rangeResult) error {
 
 // Put answers a put request. The put is durable when the error is nil.
 func (s *Store) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	if err := s.throttle(ctx, putCost(r)); err != nil {
+		return nil, err
+	}
 	return submitFor(ctx, s, int64(len(r.Key)+len(r.Value)), func(ev *evaluation) (*pb.PutResponse, error) { return ev.put(r) })
 }
 
@@ -377,11 +382,15 @@ func (s *Store) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, err
 		}
 		return s.ReadTxn(ctx, r)
 	}
+	cost := txnCost(r)
+	if err := s.throttle(ctx, cost); err != nil {
+		return nil, err
+	}
 	left, st := workLimit(maxTxnKeys), s.current()
 	if err := s.opt.Admit(ctx, st.txnNeed(r, &left)); err != nil {
 		return nil, err
 	}
-	return submitFor(ctx, s, txnCost(r)+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) {
+	return submitFor(ctx, s, cost+min(st.txnScanCost(r), s.opt.QueueBytes/2), func(ev *evaluation) (*pb.TxnResponse, error) {
 		ev.origin.txn = r
 		return ev.txn(r)
 	})

@@ -33,6 +33,16 @@ func (m Margin) Allowance(dir string, used int64) int64 {
 	return max(used+free-needed, negligible)
 }
 
+// LogAllowance is Allowance for a log whose current keys take live bytes. Its old versions are
+// noise, except for 0.4% of the disk: with less, ordinary writes would be throttled.
+func LogAllowance(dir string, used, live int64) int64 {
+	total, _, err := durable.Space(dir)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return max(Noise.Allowance(dir, used), min(History.Allowance(dir, used), live+total/250))
+}
+
 // OnNodeDisk reports whether dir shares a file system with the data or with the kubelet.
 func OnNodeDisk(dir, dataDir string) bool {
 	var here syscall.Stat_t
