@@ -123,7 +123,7 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 			return fn(&v)
 		}
 		var err error
-		if sel.Match == nil {
+		if sel.Match == nil || keys.IsKine() {
 			err = s.each(ctx, keys, r.From, r.End, visit)
 		} else {
 			err = s.readMatchingRuns(ctx, keys, r, sel.Match, func(from, end string) error { return s.each(ctx, keys, from, end, visit) })

@@ -41,13 +41,16 @@ var tools = map[string]tool{
 
 	// Built like kine's own releases. Without cgo it would have another SQLite.
 	"kine": {"bench/tools/kine", "github.com/k3s-io/kine", KineVersion, "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1"}},
+	"kine-oldest": {
+		"test/tools/kine-0.13", "github.com/k3s-io/kine", "v0.13.14", "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-DSQLITE_ENABLE_DBSTAT_VTAB=1 -DSQLITE_USE_ALLOCA=1"},
+	},
 }
 
 // ToolNames returns the programs that BuildTool can build, in order.
 func ToolNames() []string { return append(slices.Sorted(maps.Keys(tools)), kubePrograms...) }
 
 // Tool returns the path of the named program (etcd, etcdctl, etcdutl, kube-apiserver,
-// kube-controller-manager, kubeadm, kubectl, kine). It builds the program from its Go module
+// kube-controller-manager, kubeadm, kubectl, kine, kine-oldest). It builds the program from its Go module
 // if the cache does not have it yet. Kubernetes' programs are those of [Kube].
 func Tool(t testing.TB, name string) string {
 	t.Helper()

@@ -72,17 +72,22 @@ type kine struct {
 // on request, and then everything.
 func startKine(t *testing.T, dir, datastore string, more ...string) *kine {
 	t.Helper()
+	return startKineProgram(t, harness.Tool(t, "kine"), dir, datastore, append([]string{"--compact-min-retain=0"}, more...)...)
+}
+
+func startKineProgram(t *testing.T, program, dir, datastore string, more ...string) *kine {
+	t.Helper()
 	if dir == "" {
 		dir = harness.TempDir(t)
 	}
 	socket := filepath.Join(dir, "kine.sock")
 	testaid.Must(t, os.RemoveAll(socket))
-	args := []string{"--listen-address", "unix://" + socket, "--metrics-bind-address", "0", "--compact-min-retain", "0"}
+	args := []string{"--listen-address", "unix://" + socket, "--metrics-bind-address", "0"}
 	if datastore != "" {
 		args = append(args, "--endpoint", datastore, "--datastore-max-open-connections", "20")
 	}
 	k := &kine{dir: dir, endpoint: "unix://" + socket}
-	k.Process = harness.StartProcess(t, dir, "kine", harness.Tool(t, "kine"), append(args, more...)...)
+	k.Process = harness.StartProcess(t, dir, "kine", program, append(args, more...)...)
 	testaid.Must(t, k.WaitReady(patience, func(ctx context.Context) error {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)
 		if err != nil {

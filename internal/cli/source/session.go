@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
@@ -116,6 +118,12 @@ func (s *Session) canRead(ctx context.Context, r past.Range) (bool, error) {
 	_, err := s.Get(ctx, cmp.Or(r.From, "\x00"), opts...)
 	if objects.Denied(err) {
 		return false, nil
+	}
+	if code := status.Code(err); code == codes.Unimplemented || code == codes.Unknown {
+		keys, openErr := remote.OpenReader(ctx, s.Client, s.ReadOptions)
+		if openErr == nil && keys.IsKine() { // it has no users, and may refuse this request
+			return true, nil
+		}
 	}
 	return err == nil, err
 }

@@ -96,7 +96,7 @@ func (c Config) login(ctx context.Context) (*clientv3.Client, error) {
 	defer cancel()
 	_, err = client.Get(ctx, "\x00", clientv3.WithSerializable())
 	if status.Code(err) == codes.Unimplemented { // kine
-		_, err = client.Get(ctx, "\x00")
+		_, err = client.Get(ctx, firstKey)
 	}
 	if errors.Is(err, rpctypes.ErrUserEmpty) { // etcd's client does not log in without a password
 		err = fmt.Errorf("the server requires a login (%w): set both --user and ETCDCTL_PASSWORD (for a second server, --to-user and KEELSON_TO_PASSWORD), or use a client certificate", err)

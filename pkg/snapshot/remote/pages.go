@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,17 +23,6 @@ const (
 	pageBytes = 4 << 20
 )
 
-// Names that kine uses. It stores a client's compact_rev_key under the second name, and
-// its own row under the first.
-const (
-	compactKey     = "compact_rev_key"
-	kineCompactKey = "compact_rev_key_apiserver"
-)
-
-// lastKey is after every key that is valid UTF-8. kine does not support a range without
-// an end, and PostgreSQL accepts only UTF-8.
-const lastKey = "\U0010ffff"
-
 // Reader reads the keys of a server at one revision, in order.
 type Reader struct {
 	client   *clientv3.Client
@@ -40,6 +30,8 @@ type Reader struct {
 	revision int64
 	limit    int64
 	local    bool // requests are serializable
+
+	kineFrom, kineEnd string // the widest range that this kine can list
 }
 
 // ReadOptions say how a server is read.
@@ -65,13 +57,24 @@ func OpenReader(ctx context.Context, client *clientv3.Client, opt ReadOptions) (
 		key, first = "\x00", append(first, clientv3.WithFromKey())
 	}
 	resp, err := client.Get(ctx, key, append(first, r.always()...)...)
+	// Only kine's responses have no cluster id. Some of its releases refuse this request.
+	if err == nil && resp.Header.ClusterId == 0 || status.Code(err) == codes.Unimplemented || status.Code(err) == codes.Unknown {
+		kineErr := r.openKine(ctx)
+		if r.kine || err == nil {
+			err = kineErr
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
-	// Only kine's responses have no cluster id.
-	r.kine, r.revision = resp.Header.ClusterId == 0, resp.Header.Revision
+	if !r.kine {
+		r.revision = resp.Header.Revision
+	}
 	return r, nil
 }
+
+// IsKine reports whether the server is kine, which may refuse options such as WithKeysOnly.
+func (r *Reader) IsKine() bool { return r.kine }
 
 // always returns the options of every request.
 func (r *Reader) always() []clientv3.OpOption {
@@ -92,28 +95,25 @@ func (r *Reader) At(revision int64) *Reader {
 }
 
 // Bounds returns a range in the form that the server understands. An empty from means the
-// first key; an empty end means no end.
+// first key; an empty end means no end. For kine, the result may cover further keys.
 func (r *Reader) Bounds(from, end string) (string, string) {
-	if from == "" {
-		from = "\x00"
+	if r.kine {
+		return r.kineBounds(from, end)
 	}
-	switch {
-	case end == "" && r.kine:
-		end = lastKey
-	case end == "":
-		end = "\x00"
-	}
-	return from, end
+	return cmp.Or(from, "\x00"), cmp.Or(end, "\x00")
 }
 
 // Each calls fn with the keys in [from, end), in order. Both may be empty, as in Bounds.
 // opts are used for each page.
 func (r *Reader) Each(ctx context.Context, from, end string, fn func(*mvccpb.KeyValue) error, opts ...clientv3.OpOption) error {
-	from, end = r.Bounds(from, end)
+	next, bound := r.Bounds(from, end)
 	compactSeen := false
 	for {
-		page := slices.Concat([]clientv3.OpOption{clientv3.WithRange(end), clientv3.WithLimit(r.limit), clientv3.WithRev(r.revision)}, r.always(), opts)
-		resp, err := r.client.Get(ctx, from, page...)
+		page := []clientv3.OpOption{clientv3.WithRev(r.revision)}
+		if bound != "" {
+			page = append(page, clientv3.WithRange(bound), clientv3.WithLimit(r.limit))
+		}
+		resp, err := r.client.Get(ctx, next, slices.Concat(page, r.always(), opts)...)
 		if status.Code(err) == codes.ResourceExhausted && r.limit > 1 {
 			r.limit /= 2 // these keys are larger than those before
 			continue
@@ -127,6 +127,9 @@ func (r *Reader) Each(ctx context.Context, from, end string, fn func(*mvccpb.Key
 		bytes := 0
 		for _, kv := range resp.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)
+			if r.kine && (string(kv.Key) < from || end != "" && string(kv.Key) >= end) {
+				continue
+			}
 			if r.kine && string(kv.Key) == compactKey {
 				if kv.Version == 0 || compactSeen {
 					continue
@@ -141,9 +144,9 @@ func (r *Reader) Each(ctx context.Context, from, end string, fn func(*mvccpb.Key
 			return nil
 		}
 		last := resp.Kvs[len(resp.Kvs)-1]
-		from = string(last.Key) + "\x00"
+		next = string(last.Key) + "\x00"
 		if r.kine && string(last.Key) == compactKey && last.Version > 0 {
-			from = kineCompactKey + "\x00"
+			next = kineCompactKey + "\x00"
 		}
 		switch {
 		case bytes > 2*pageBytes:
