@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/waiting"
@@ -77,7 +78,7 @@ func (n *Node) bootstrap(ctx context.Context) error {
 // askListed asks the other nodes of --initial-cluster for their members.
 func (n *Node) askListed(ctx context.Context, patience time.Duration) []listedAnswer {
 	return crawl(memberAddresses(without(n.first, n.id.Node)), byAddress, func(address string) (listedAnswer, []string) {
-		asking, cancel := context.WithTimeout(ctx, patience)
+		asking, cancel := dialing.WithTimeout(ctx, patience, address)
 		defer cancel()
 		_, members, err := raftlog.AskCluster(asking, address, n.credentials(), false)
 		overdue := err != nil && asking.Err() != nil || status.Code(err) == codes.DeadlineExceeded
@@ -198,7 +199,7 @@ func (n *Node) isSelf(m raftlog.Member) bool { return overlap(m.PeerURLs, n.self
 // second case nothing was decided without that node, and nothing will be before this
 // one joins.
 func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, members []raftlog.Member, err error) {
-	asking, cancel := context.WithTimeout(ctx, joinTimeout)
+	asking, cancel := dialing.WithTimeout(ctx, joinTimeout, address)
 	defer cancel()
 	cluster, members, err = raftlog.AskCluster(asking, address, n.credentials(), true)
 	if err == nil {

@@ -8,18 +8,26 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
-// resolver looks up DNS records for discover; net.Resolver is one.
+// resolver looks up DNS records for discover.
 type resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
 // dns is another one in tests.
-var dns resolver = net.DefaultResolver
+var dns resolver = systemResolver{net.DefaultResolver}
+
+type systemResolver struct{ *net.Resolver }
+
+// LookupHost shares its answers with the connections to peers.
+func (systemResolver) LookupHost(ctx context.Context, host string) ([]string, error) {
+	return lookup.Host(ctx, host)
+}
 
 // discover sets InitialCluster in c, the settings of the node self, to the nodes in the
 // SRV records of DiscoverySRV. It also sets the node's own peer URL to the one in the

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -36,7 +37,7 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 		self.History = history
 	}
 	// The URLs may be another name for this node, which accepts connections but does not answer yet.
-	asking, cancel := context.WithTimeout(ctx, probeTimeout)
+	asking, cancel := dialing.WithTimeout(ctx, probeTimeout, member...)
 	defer cancel()
 	there, err := n.callAny(asking, m.PeerURLs, methodDescribe, profile{})
 	listed := strings.Join(m.PeerURLs, ",")

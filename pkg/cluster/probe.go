@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -107,15 +107,7 @@ func (n *Node) accepting(ctx context.Context, members []raftlog.Member) []string
 
 // accepts reports whether anything listens at address.
 func accepts(ctx context.Context, address string) bool {
-	network := "tcp"
-	if path, local := strings.CutPrefix(address, "unix:"); local {
-		network, address = "unix", path
-	}
-	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, network, address)
-	if err == nil {
-		_ = conn.Close()
-	}
-	return err == nil
+	return dialing.Accepts(ctx, address, time.Second)
 }
 
 // names lists the members with this result.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -72,7 +73,7 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	if method != methodDescribe {
 		limit = 3 * joinTimeout // the leader calls back, and commits up to two changes
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := dialing.WithTimeout(ctx, limit, address)
 	defer cancel()
 	err = raftpeer.Call(ctx, address, named, creds, "/"+joinService+"/"+method, request, &response)
 	switch s, remote := status.FromError(err); {
@@ -164,9 +165,7 @@ func (s *survey) err() error {
 func (n *Node) describeAll(ctx context.Context, target string, self profile) (found []profile, err error) {
 	all := []string{target}
 	if host, _, _ := net.SplitHostPort(target); !strings.HasPrefix(target, "unix:") && net.ParseIP(host) == nil {
-		resolving, cancel := context.WithTimeout(ctx, raftpeer.LookupTimeout)
-		defer cancel()
-		if all, err = addressesOf(resolving, target); err != nil {
+		if all, err = addressesOf(ctx, target); err != nil {
 			return nil, err
 		}
 		slices.Sort(all)

@@ -131,7 +131,7 @@ func (rs Records) has(r Record) bool {
 
 // readOthers lets a new location learn the lineage from the other one.
 func (k *Keeper) readOthers(ctx context.Context, except objstore.Store) {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := objstore.WithTimeout(ctx, surveyTimeout, context.DeadlineExceeded)
 	defer cancel()
 	for in := range k.locations {
 		if in != except {

@@ -128,7 +128,7 @@ func (j *Job) record(ctx context.Context) (withdraw func()) {
 	}
 	each := func(request func(context.Context, objstore.Store) error) (failed error) {
 		for _, in := range j.Locations {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+			ctx, cancel := objstore.WithTimeout(context.WithoutCancel(ctx), recordTimeout, context.DeadlineExceeded)
 			_, err := objstore.Await(ctx, func() (any, error) { return nil, request(ctx, in) })
 			cancel()
 			if !errors.Is(err, fs.ErrNotExist) { // such a directory has no backups either

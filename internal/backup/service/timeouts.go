@@ -22,7 +22,7 @@ var errNoAnswer = errors.New("it does not answer")
 
 // within returns the result of fn, or abandons it after limit.
 func within[T any](ctx context.Context, limit time.Duration, fn func(context.Context) (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, errNoAnswer)
+	ctx, cancel := objstore.WithTimeout(ctx, limit, errNoAnswer)
 	defer cancel()
 	return objstore.Await(ctx, func() (T, error) { return fn(ctx) })
 }

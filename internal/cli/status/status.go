@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/health"
@@ -90,7 +91,11 @@ func (f *flags) prober(ctx context.Context, cmd *cobra.Command, environ []string
 	if _, err := f.TLS(); err != nil {
 		return nil, config.Usagef("%s", err)
 	}
-	return &probe.Prober{Config: f.Config, Timeout: f.timeout*9/10 - time.Since(began)}, nil // the rest is for starting and printing
+	left := f.timeout*9/10 - time.Since(began) // the rest is for starting and printing
+	if !cmd.Flags().Changed("timeout") {       // the default is too short for a slow name server
+		_ = dialing.AwaitClient(ctx, f.Endpoints) // the report has the error
+	}
+	return &probe.Prober{Config: f.Config, Timeout: left}, nil
 }
 
 // print writes value as JSON, or text.

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -55,7 +55,7 @@ func (r *recovery) checkPeers(ctx context.Context) error {
 	slices.Sort(urls)
 	peers, err := listen.ParseURLs(slices.Compact(urls))
 	for _, u := range peers {
-		if conn, err := (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, u.Network(), u.Address); err == nil {
+		if conn, err := (&lookup.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, u.Network(), u.Address); err == nil {
 			return errors.Join(advice.Tag(fmt.Errorf("the cluster's node at %s is running. If most nodes are healthy, you need no backup: "+
 				"keelson restore --rejoin lets this node get their data", u), datalog.ErrInUse), conn.Close())
 		}

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/keelson-io/keelson/internal/base/dialing"
 )
 
 // Call makes one call, with JSON messages, on a new connection to address. The other node's
@@ -18,7 +20,7 @@ import (
 func Call(ctx context.Context, address, named string, creds credentials.TransportCredentials, method string, request, response any) error {
 	recorded := recording(creds)
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(recorded), grpc.WithAuthority(serverName(named)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return connect(ctx, address) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialing.Connect(ctx, address) }))
 	if err != nil {
 		return err
 	}

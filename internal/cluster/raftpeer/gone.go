@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/dialing"
 )
 
 // When the leader's process exits, its connections close and its host refuses new ones.
@@ -66,7 +68,7 @@ func refuses(ctx context.Context, addresses []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for _, address := range addresses {
-		conn, err := connect(ctx, address)
+		conn, err := dialing.Connect(ctx, address)
 		if err == nil {
 			_ = conn.Close()
 			return false

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
@@ -14,10 +15,13 @@ import (
 // Pods can inherit each other's addresses while DNS is out of date. The wrong node then refuses
 // every stream but keeps the connection, so gRPC would never resolve the name again.
 type route struct {
-	dialer *dialer
+	lookup lookupFunc
 	last   atomic.Pointer[dialed] // nil if the last attempt failed
 	doubts chan struct{}
 }
+
+// lookupFunc is lookup.Host, except in tests.
+type lookupFunc func(ctx context.Context, host string) ([]string, error)
 
 type dialed struct {
 	conn    net.Conn
@@ -26,7 +30,7 @@ type dialed struct {
 
 func (r *route) connect(ctx context.Context, address string) (net.Conn, error) {
 	r.last.Store(nil)
-	conn, err := r.dialer.connect(ctx, address)
+	conn, err := dialing.Connect(ctx, address)
 	if err == nil {
 		r.last.Store(&dialed{conn, address})
 	}
@@ -65,9 +69,7 @@ func (r *route) moved(ctx context.Context, last *dialed) bool {
 	if !tcp || net.ParseIP(host) != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
-	defer cancel()
-	ips, err := r.dialer.lookup(ctx, host)
+	ips, err := r.lookup(ctx, host)
 	return err == nil && !slices.ContainsFunc(ips, func(ip string) bool {
 		parsed := net.ParseIP(ip) // nil for an address with a zone
 		return parsed == nil || parsed.Equal(remote.IP)

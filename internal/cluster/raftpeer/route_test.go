@@ -27,9 +27,8 @@ func TestWrongNodeAtFormerAddress(t *testing.T) {
 	var current atomic.Value
 	current.Store("127.0.0.1")
 	peers, _ := newPeers(t, 1)
-	peers.dialer = &dialer{lookup: func(context.Context, string) ([]string, error) { return []string{current.Load().(string)}, nil }}
-	peers.dialer.late.Store("node.invalid", []string{"127.0.0.1"}) // every connection goes to the test's server
-	if err := peers.Set(2, "node.invalid:"+port); err != nil {
+	peers.lookup = func(context.Context, string) ([]string, error) { return []string{current.Load().(string)}, nil }
+	if err := peers.Set(2, "localhost:"+port); err != nil {
 		t.Fatal(err)
 	}
 	route := peers.peers[2].others.route

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -33,7 +34,7 @@ type Peers struct {
 	opt          Options
 	stored       func(to uint64) (origin string, known Incarnations)
 	stallTimeout time.Duration
-	dialer       *dialer
+	lookup       lookupFunc
 
 	node       atomic.Pointer[Node]     // set by Attach
 	advertised atomic.Pointer[[]string] // set by Advertise
@@ -137,7 +138,7 @@ func New(opt Options, stored func(to uint64) (string, Incarnations)) *Peers {
 		opt.OnRoundTrip = func(uint64, time.Duration) {}
 	}
 	return &Peers{
-		opt: opt, stored: stored, stallTimeout: stallTimeout, dialer: defaultDialer,
+		opt: opt, stored: stored, stallTimeout: stallTimeout, lookup: lookup.Host,
 		peers: make(map[uint64]*peer), traffic: make(map[uint64]*traffic), streams: make(map[uint64]incoming),
 		heartbeats: heartbeats{detector: contention.NewTimeoutDetector(2 * opt.HeartbeatInterval)},
 	}

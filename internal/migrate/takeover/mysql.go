@@ -16,6 +16,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
@@ -89,6 +90,10 @@ func (m mysqlServer) connect(ctx context.Context, create bool) (*connection, err
 		"sql_big_selects": "1" + sqllog.NoMySQLTimeLimit, // the driver joins the parameters into one SET
 	}
 	config.AllowNativePasswords = config.AllowNativePasswords && !fips140.Enforced() // or SHA-1 panics
+	config.DialFunc = new(lookup.Dialer).DialContext
+	if err := lookup.Await(ctx, config.Addr); err != nil {
+		return nil, fmt.Errorf("MySQL: %w", err)
+	}
 	connector, err := mysql.NewConnector(config)
 	if err != nil {
 		return nil, fmt.Errorf("MySQL: %w", err)

@@ -2,7 +2,6 @@ package objstore
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -135,14 +134,7 @@ func (s *S3) setTransport(opt s3config.Resolved) error {
 		return fmt.Errorf("%w: %w", ErrUsage, err)
 	}
 	patience := cmp.Or(opt.Patience, defaultPatience)
-	dialer := &net.Dialer{Timeout: min(patience, 10*time.Second)}
-	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		c, err := dialer.DialContext(ctx, network, address)
-		if err != nil {
-			return nil, err
-		}
-		return &patientConn{c, patience}, nil
-	}
+	transport.DialContext = dialPatiently(patience)
 	transport.ResponseHeaderTimeout = patience
 	if opt.CAFile != "" {
 		if !s.secure {

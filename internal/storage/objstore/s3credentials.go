@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
@@ -113,7 +114,11 @@ func (s *S3) providers() []credentials.Provider {
 // role returns the provider of an IAM role. minio ignores AWS_ENDPOINT_URL_STS, and would send the
 // token for a private STS to Amazon.
 func (s *S3) role() *credentials.IAM {
-	role := &credentials.IAM{Client: &http.Client{Timeout: 10 * time.Second}}
+	const patience = 10 * time.Second
+	role := &credentials.IAM{Client: &http.Client{
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dialPatiently(patience), DisableKeepAlives: true},
+		Timeout:   lookup.Timeout + patience,
+	}}
 	if os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" { // otherwise Endpoint names a metadata service
 		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 	}

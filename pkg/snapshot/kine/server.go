@@ -18,6 +18,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -186,6 +187,10 @@ func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 		config.TLS = opt.TLS.Clone() // as in kine, this replaces the settings in the URL
 	}
 	config.AllowNativePasswords = config.AllowNativePasswords && !fips140.Enforced() // or SHA-1 panics
+	config.DialFunc = new(lookup.Dialer).DialContext
+	if err := lookup.Await(ctx, config.Addr); err != nil {
+		return fmt.Errorf("datastore of kine: %w", err)
+	}
 	connector, err := mysql.NewConnector(config)
 	if err != nil {
 		return fmt.Errorf("%w: MySQL's driver does not accept it", ErrURL)

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -66,7 +67,7 @@ func (c Config) dialTimeout() time.Duration { return cmp.Or(c.DialTimeout, defau
 // clientConfig returns the configuration of a client that does not log in.
 func (c Config) clientConfig() (config clientv3.Config, err error) {
 	config = clientv3.Config{
-		Endpoints: c.Endpoints, Logger: zap.NewNop(),
+		Endpoints: c.Endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Endpoints)},
 		DialTimeout: c.dialTimeout(), DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
 	}
 	config.TLS, err = c.TLS()
@@ -82,7 +83,7 @@ func (c Config) login(ctx context.Context) (*clientv3.Client, error) {
 	}
 	server := strings.Join(c.Endpoints, ",")
 	config.Username, config.Password = c.User, c.Password
-	config.DialOptions = (&waits{server: server}).options()
+	config.DialOptions = append(config.DialOptions, (&waits{server: server}).options()...)
 	wait := waiting.For(ctx, "the login at "+server+", which needs a leader")
 	client, err := clientv3.New(config)
 	wait.End()

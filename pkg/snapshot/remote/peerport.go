@@ -5,9 +5,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
@@ -22,19 +22,14 @@ func (c Config) onlyPeerPorts(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peerPortTimeout)
 	defer cancel()
 	// With no roots, each handshake fails and its error has the certificates.
-	dialer := tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", MinVersion: tls.VersionTLS12}}
+	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", MinVersion: tls.VersionTLS12}
 	for _, endpoint := range c.Endpoints {
-		network, address := "tcp", endpoint
-		switch scheme, rest, _ := strings.Cut(endpoint, ":"); scheme {
-		case "unix", "unixs":
-			network, address = "unix", strings.TrimPrefix(rest, "//")
-		case "http", "https":
-			address = strings.Trim(rest, "/")
+		conn, err := dialing.Connect(ctx, endpoint)
+		if err != nil {
+			return false
 		}
-		conn, err := dialer.DialContext(ctx, network, address)
-		if err == nil {
-			_ = conn.Close() // nothing was sent
-		}
+		err = tls.Client(conn, config).HandshakeContext(ctx)
+		_ = conn.Close() // no request was sent
 		if refused, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok || !jointoken.Resembles(refused.UnverifiedCertificates) {
 			return false
 		}

@@ -4,20 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/net/http/httpproxy"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
@@ -37,7 +36,13 @@ func (c Config) reach(ctx context.Context) (client *clientv3.Client, revision in
 	if err != nil {
 		return nil, 0, err
 	}
-	config.DialOptions = []grpc.DialOption{steadily}
+	wait := waiting.For(ctx, "the name server, to look up "+strings.Join(c.Endpoints, ","))
+	err = dialing.AwaitClient(ctx, c.Endpoints)
+	wait.End()
+	if err != nil {
+		return nil, 0, fmt.Errorf("cannot be reached: %w", err)
+	}
+	config.DialOptions = append(config.DialOptions, steadily)
 	if client, err = clientv3.New(config); err != nil {
 		return nil, 0, err
 	}
@@ -120,13 +125,10 @@ func (c Config) withPrefix(advice string) string {
 	return strings.ReplaceAll(advice, "--", "--"+c.FlagPrefix)
 }
 
-// proxied reports whether gRPC reaches all endpoints through a proxy. It uses HTTPS_PROXY even without TLS.
+// proxied reports whether gRPC reaches all endpoints through a proxy.
 func (c Config) proxied() bool {
-	proxyFor := httpproxy.FromEnvironment().ProxyFunc()
 	for _, endpoint := range c.Endpoints {
-		host := strings.TrimPrefix(strings.TrimPrefix(endpoint, "http://"), "https://")
-		if proxy, _ := proxyFor(&url.URL{Scheme: "https", Host: strings.TrimSuffix(host, "/")}); proxy == nil ||
-			strings.HasPrefix(endpoint, "unix:") || strings.HasPrefix(endpoint, "unixs:") {
+		if !dialing.Proxied(endpoint) {
 			return false
 		}
 	}
