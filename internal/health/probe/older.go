@@ -17,6 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
@@ -143,7 +144,7 @@ func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) (health
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true, DialContext: new(lookup.Dialer).DialContext}
 	scheme, address, _ := strings.Cut(endpoint, ":")
 	address = strings.TrimPrefix(address, "//")
 	host := strings.TrimSuffix(address, "/")

@@ -12,10 +12,12 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/waiting"
@@ -179,6 +181,9 @@ func rank(r *health.Report) (rank int) {
 // ask returns the facts that one endpoint has.
 func ask(ctx context.Context, c remote.Config, endpoint string) (*health.Report, error) {
 	c.Endpoints = []string{endpoint}
+	if err := dialing.AwaitClient(ctx, c.Endpoints); err != nil {
+		return nil, fmt.Errorf("%s: %w", endpoint, err)
+	}
 	r, err := askForReport(ctx, c)
 	if status.Code(err) == codes.Unavailable {
 		brief, cancel := context.WithTimeout(ctx, time.Second)
@@ -229,7 +234,9 @@ func askForReport(ctx context.Context, c remote.Config) (*health.Report, error) 
 	if err != nil {
 		return nil, err
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints, TLS: tlsConfig, Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: c.Endpoints, TLS: tlsConfig, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Endpoints)},
+	})
 	if err != nil {
 		return nil, err
 	}
