@@ -30,6 +30,7 @@ type server struct {
 	compacted int64
 	oldEtcd   bool // see isOldEtcd
 	keelson   bool
+	cutOff    bool // from its database
 }
 
 // OfServer returns a Reader of the server that client is connected to. The Reader shows what
@@ -58,6 +59,10 @@ func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOpt
 func (s *server) open(ctx context.Context, opt remote.ReadOptions) (err error) {
 	if s.keys, err = remote.OpenReader(ctx, s.client, opt); err != nil {
 		return err
+	}
+	if opt.Serializable { // a server without a leader and without peers
+		list, err := s.client.MemberList(ctx, clientv3.WithSerializable())
+		s.cutOff = err == nil && len(list.Members) == 1
 	}
 	key := cmp.Or(opt.Key, "\x00")
 	if s.oldEtcd = isOldEtcd(ctx, s.client); s.oldEtcd {
@@ -254,6 +259,7 @@ func (e *compactedError) Unwrap() error { return rpctypes.ErrCompacted }
 // response.
 const (
 	progressTimeout  = 30 * time.Second
+	cutOffTimeout    = 5 * time.Second // such a server answers from its memory, or not at all
 	progressInterval = 100 * time.Millisecond
 )
 
@@ -280,9 +286,11 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 	}}}); err != nil {
 		return rpctypes.Error(err)
 	}
-	quiet := time.AfterFunc(progressTimeout, func() {
-		cancel(fmt.Errorf("the server does not say how far its history is: there was no answer within %v", progressTimeout))
-	})
+	patience, silent := progressTimeout, fmt.Errorf("the server does not say how far its history is: there was no answer within %v", progressTimeout)
+	if s.cutOff {
+		patience, silent = cutOffTimeout, remote.ErrNoLocalData
+	}
+	quiet := time.AfterFunc(patience, func() { cancel(silent) })
 	defer quiet.Stop()
 	var progress sync.WaitGroup
 	defer func() { cancel(nil); progress.Wait() }()
@@ -297,7 +305,7 @@ func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn 
 			}
 			return rpctypes.Error(err)
 		}
-		quiet.Reset(progressTimeout)
+		quiet.Reset(patience)
 		switch {
 		case resp.Canceled && resp.CompactRevision > 0:
 			return &compactedError{resp.CompactRevision}

@@ -47,7 +47,7 @@ var system = &resolver{names: map[string]*name{}, lookup: func(ctx context.Conte
 // Host returns the addresses of host. Its errors are *net.DNSError, also if ctx ends.
 func Host(ctx context.Context, host string) ([]string, error) { return system.host(ctx, host) }
 
-// Await looks up the hosts of these host:port addresses, and ignores other forms, such as socket paths.
+// Await looks up the hosts of these host:port addresses, and ignores socket paths.
 // It fails only if none can be reached, because all lookups have timed out. Other errors recur when the caller connects.
 func Await(ctx context.Context, addresses ...string) error { return system.await(ctx, addresses) }
 

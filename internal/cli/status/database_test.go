@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,30 +19,30 @@ import (
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
-// tlsDatabase is a server whose certificate is replaced while connections stay open.
-type tlsDatabase struct {
+// database is a server that changes while connections stay open.
+type database struct {
 	url                 string // ends with the parameter for the CA file
 	driver, dsn, reload string
 	own                 func(file string) error
 }
 
-func postgresWithTLS(t *testing.T, dir, port string) tlsDatabase {
+func postgresWithTLS(t *testing.T, dir, port string) database {
 	db := pgtest.ForTest(t, "listen_addresses=127.0.0.1", "port="+port, "ssl_cert_file="+dir+"/db.crt", "ssl_key_file="+dir+"/db.key")
-	d := tlsDatabase{driver: "pgx", dsn: db.URL("postgres"), reload: "SELECT pg_reload_conf()", own: db.Own}
+	d := database{driver: "pgx", dsn: db.URL("postgres"), reload: "SELECT pg_reload_conf()", own: db.Own}
 	d.url = fmt.Sprintf("postgres://%s:%s@127.0.0.1:%s/postgres?sslmode=verify-ca&sslrootcert=", pgtest.User, pgtest.Password, port)
 	d.exec(t, "ALTER SYSTEM SET ssl = on")
 	return d
 }
 
-func mariaDBWithTLS(t *testing.T, dir, port string) tlsDatabase {
+func mariaDBWithTLS(t *testing.T, dir, port string) database {
 	certtest.New(t).Issue(t, dir, "db")
 	testaid.Must(t, errors.Join(os.Chmod(dir+"/db.crt", 0o644), os.Chmod(dir+"/db.key", 0o644)))
 	db := mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve", "ssl-cert="+dir+"/db.crt", "ssl-key="+dir+"/db.key")
 	url := fmt.Sprintf("mysql://%s:%s@127.0.0.1:%s/keelson?ssl-ca=", mytest.User, mytest.Password, port)
-	return tlsDatabase{url: url, driver: "mysql", dsn: db.DSN(""), reload: "FLUSH SSL", own: db.Own}
+	return database{url: url, driver: "mysql", dsn: db.DSN(""), reload: "FLUSH SSL", own: db.Own}
 }
 
-func (d tlsDatabase) exec(t *testing.T, statement string) {
+func (d database) exec(t *testing.T, statement string) {
 	admin, err := sql.Open(d.driver, d.dsn)
 	testaid.Must(t, err)
 	defer admin.Close()
@@ -52,7 +53,7 @@ func (d tlsDatabase) exec(t *testing.T, statement string) {
 func TestDatabaseCertificates(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for kind, start := range map[string]func(*testing.T, string, string) tlsDatabase{"postgres": postgresWithTLS, "mysql": mariaDBWithTLS} {
+	for kind, start := range map[string]func(*testing.T, string, string) database{"postgres": postgresWithTLS, "mysql": mariaDBWithTLS} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			dir, old, fresh := testaid.ShortDir(t), certtest.Named(t, "old"), certtest.Named(t, "new")
@@ -72,5 +73,25 @@ func TestDatabaseCertificates(t *testing.T) {
 			fresh.Write(t, dir+"/ca.crt")
 			clitest.Settles(t, clitest.ExitFailed, s.Status, "The database-ca certificate", "~The database certificate", "~unknown authority")
 		})
+	}
+}
+
+// TestReadOnlyDatabase: commands that need the database end with advice, which works.
+func TestReadOnlyDatabase(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	db := pgtest.ForTest(t)
+	url := db.URL("postgres")
+	s := clitest.NewServer(t, "--datastore="+url)
+	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, s.Endpoint).Put(t.Context(), "/registry/configmaps/shop/a", "v")))
+	s.Stop(syscall.SIGTERM) // empties its cache
+	s.Restart(t, "--datastore="+url)
+	admin := database{driver: "pgx", dsn: url}
+	admin.exec(t, "ALTER SYSTEM SET default_transaction_read_only = on")
+	admin.exec(t, "SELECT pg_reload_conf()")
+	clitest.Settles(t, clitest.ExitFailed, s.Status, "read only")
+	for _, command := range []string{"ls configmaps -A", "top"} {
+		clitest.Prints(t, clitest.ExitFailed, command+" --endpoints="+s.Endpoint, "read from its URL")
+		clitest.Prints(t, clitest.ExitOK, command+" --from="+url, "shop")
 	}
 }

@@ -54,7 +54,7 @@ func Dial(ctx context.Context, c Config) (*clientv3.Client, error) {
 		err = client.Close()
 	}
 	if err == nil {
-		client, err = c.login(ctx)
+		client, err = c.login(ctx, false)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", strings.Join(c.Endpoints, ","), err)
@@ -76,14 +76,14 @@ func (c Config) clientConfig() (config clientv3.Config, err error) {
 
 // login returns a client of a server that was reached, after the server has accepted the
 // user. The user may lack the right to any particular key.
-func (c Config) login(ctx context.Context) (*clientv3.Client, error) {
+func (c Config) login(ctx context.Context, leaderless bool) (*clientv3.Client, error) {
 	config, err := c.clientConfig()
 	if err != nil {
 		return nil, err
 	}
 	server := strings.Join(c.Endpoints, ",")
 	config.Username, config.Password = c.User, c.Password
-	config.DialOptions = append(config.DialOptions, (&waits{server: server}).options()...)
+	config.DialOptions = append(config.DialOptions, (&waits{server: server, leaderless: leaderless}).options()...)
 	wait := waiting.For(ctx, "the login at "+server+", which needs a leader")
 	client, err := clientv3.New(config)
 	wait.End()

@@ -19,6 +19,10 @@ import (
 // ErrNoLeader: a server answers, but cannot confirm that its data is current.
 var ErrNoLeader = errors.New("no leader (the cluster has no majority, or the server cannot reach its database)")
 
+// ErrNoLocalData means that a server without a leader cannot answer from its own data either.
+var ErrNoLocalData = errors.New("the server has no local copy of this data, and cannot use its database: keelson status names the cause; " +
+	"if the database is only read-only, read from its URL instead of the server")
+
 // Connect returns a client of one of the endpoints: the first that has a leader. If none
 // has one within patience, it takes the one with the newest data and returns leader=false.
 // Only serializable reads work there. A login needs a leader, so such a client is not
@@ -32,7 +36,7 @@ func Connect(ctx context.Context, c Config, patience time.Duration) (client *cli
 	if c.Endpoints = []string{best.endpoint}; !leader {
 		c.User, c.Password = "", ""
 	}
-	client, err = c.login(ctx)
+	client, err = c.login(ctx, !leader)
 	if !leader && errors.Is(err, rpctypes.ErrUserEmpty) {
 		err = fmt.Errorf("%w, and a login with a password needs one", ErrNoLeader)
 	}

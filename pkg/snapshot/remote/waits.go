@@ -2,10 +2,13 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,7 +19,8 @@ import (
 // waits reports the calls of a client that take long. clientv3 waits for a connection
 // without a limit, and silently retries a hundred times; each attempt passes through here.
 type waits struct {
-	server string
+	server     string
+	leaderless bool // the client has settled for local data, so it waits for no leader
 
 	mu      sync.Mutex
 	failing time.Time // mu; since when attempts fail; zero if the last one was answered
@@ -45,6 +49,9 @@ func (w *waits) unary(ctx context.Context, method string, req, reply any, conn *
 	began, wait := time.Now(), w.begin(ctx)
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	wait.End()
+	if read, ok := req.(*pb.RangeRequest); ok && read.Serializable && w.leaderless && errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		return ErrNoLocalData
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if status.Code(err) != codes.Unavailable {
