@@ -260,7 +260,11 @@ func (p *peer) stream(ctx context.Context, q *queue, moved func() bool, connecte
 			}
 			err := q.send(m)
 			if errors.Is(err, io.EOF) {
-				return <-ended
+				// If the connection closed before the headers were sent, the read reopens the stream and never ends.
+				select {
+				case err = <-ended:
+				case <-time.After(time.Second):
+				}
 			}
 			if err != nil {
 				return err
