@@ -108,7 +108,7 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 		return err
 	}
 	cli.Printf(p.cmd, "The purge is recorded at revision %d.", revision)
-	return p.await(ctx, prober, revision)
+	return p.await(ctx, prober.Report, revision)
 }
 
 func (p *purger) confirm() error {
@@ -146,11 +146,21 @@ func recordPurge(ctx context.Context, session *source.Session, ranges []past.Ran
 	return 0, fmt.Errorf("the purge was not confirmed; fix the cause, and run it again: %w", rpctypes.Error(err))
 }
 
+// electionPatience is how long a purge waits for running servers to have a leader again.
+const electionPatience = 20 * time.Second
+
 // await waits for the servers that are at work, and reports where the values remain.
-func (p *purger) await(ctx context.Context, prober *probe.Prober, revision int64) error {
+func (p *purger) await(ctx context.Context, ask func(context.Context) (*health.Report, error), revision int64) error {
 	defer waiting.For(ctx, "the servers to erase the values; they continue if you stop this command").End()
+	leaderless := func(n health.Node) bool { return n.State == health.Up && !n.Serving }
+	stable := time.Now()
 	for pause := 50 * time.Millisecond; jobs.Sleep(ctx, pause); pause = min(2*pause, time.Second) {
-		report, err := prober.Report(ctx)
+		report, err := ask(ctx)
+		if err == nil && report.Serving() && !slices.ContainsFunc(report.Nodes, leaderless) {
+			stable = time.Now()
+		} else if time.Since(stable) < electionPatience {
+			continue
+		}
 		if err != nil || !report.Serving() {
 			return errors.Join(err, errors.New("no server has confirmed the purge; keelson status shows its progress"))
 		}
