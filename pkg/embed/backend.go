@@ -218,7 +218,7 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		b.enter(driver.Reopening, g)
 		ready(false)
 		b.logFailure(cause)
-		next, err := b.reopen(ctx, g, &wait)
+		next, err := b.reopen(ctx, g, cause, &wait)
 		if next == nil {
 			b.enter(driver.Ended, g)
 			return err
@@ -257,7 +257,7 @@ func (b *backend) logFailure(cause error) {
 // reopen ends g and loads the generation after it, however long that takes;
 // *wait is the pause before the next try. It returns none when ctx has ended,
 // or with an error that will not go away.
-func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration) (*generation, error) {
+func (b *backend) reopen(ctx context.Context, g *generation, cause error, wait *time.Duration) (*generation, error) {
 	g.endWatches()
 	b.set.backups.StopShipping()
 	_ = g.stop() // why it failed is known
@@ -272,6 +272,7 @@ func (b *backend) reopen(ctx context.Context, g *generation, wait *time.Duration
 		switch {
 		case err == nil:
 			return next, nil
+		case errors.Is(err, eventlog.ErrCorrupt) && errors.Is(cause, eventlog.ErrLost): // a dump may still be loading
 		case errors.Is(err, eventlog.ErrCorrupt), errors.Is(err, eventlog.ErrNewer), errors.Is(err, eventlog.ErrLocked):
 			return nil, err
 		}

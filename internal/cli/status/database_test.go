@@ -21,7 +21,7 @@ import (
 
 // database is a server that changes while connections stay open.
 type database struct {
-	url                 string // ends with the parameter for the CA file
+	url                 string // with TLS, it ends with the parameter for the CA file
 	driver, dsn, reload string
 	own                 func(file string) error
 }
@@ -93,5 +93,41 @@ func TestReadOnlyDatabase(t *testing.T) {
 	for _, command := range []string{"ls configmaps -A", "top"} {
 		clitest.Prints(t, clitest.ExitFailed, command+" --endpoints="+s.Endpoint, "read from its URL")
 		clitest.Prints(t, clitest.ExitOK, command+" --from="+url, "shop")
+	}
+}
+
+// TestSlowDump: a server waits while a dump has emptied the tables, and then raises the dump's revision.
+func TestSlowDump(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	pg, my := pgtest.ForTest(t), mytest.ForTest(t)
+	for _, c := range []struct {
+		database
+		tables []string // the one with the head is first
+	}{
+		{database{url: pg.URL("postgres"), driver: "pgx", dsn: pg.URL("postgres")}, []string{"keelson.head", "keelson.log"}},
+		{database{url: my.URL("d"), driver: "mysql", dsn: my.DSN("d")}, []string{"keelson_log"}},
+	} {
+		t.Run(c.driver, func(t *testing.T) {
+			eachTable := func(format string) {
+				for _, table := range c.tables {
+					c.exec(t, fmt.Sprintf(format, table))
+				}
+			}
+			s := clitest.NewServer(t, "--datastore="+c.url)
+			client := clitest.Connect(t, s.Endpoint)
+			testaid.Must(t, clitest.ErrOf(client.Put(t.Context(), "a", "dumped")))
+			eachTable("CREATE TABLE %s_dump AS SELECT * FROM %[1]s")
+			later, err := client.Put(t.Context(), "a", "later")
+			testaid.Must(t, err)
+			eachTable("DELETE FROM %s")
+			s.Says("opening the data again failed")
+			eachTable("INSERT INTO %s SELECT * FROM %[1]s_dump")
+			s.Says("the data is open again")
+			got, err := client.Get(t.Context(), "a")
+			if err != nil || string(got.Kvs[0].Value) != "dumped" || got.Header.Revision <= later.Header.Revision {
+				t.Errorf("%v, %v", got, err)
+			}
+		})
 	}
 }

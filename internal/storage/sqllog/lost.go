@@ -42,8 +42,8 @@ func (l *Log) failIfLost(cause error) error {
 		if hidden != nil {
 			return l.Unavailable(hidden)
 		}
-		if failed != nil {
-			err = fmt.Errorf("%w; the revision could not be raised above what clients have seen: %w", err, failed)
+		if failed != nil { // not wrapped: damage would end the process, which alone knows that revision
+			err = fmt.Errorf("%w; the revision could not be raised above what clients have seen: %s", err, failed.Error())
 		}
 	}
 	return l.Fail(err)

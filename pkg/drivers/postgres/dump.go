@@ -14,7 +14,7 @@ import (
 // made, so a table that a dump has created, or that was truncated, accepts the rows.
 const (
 	selectFileNode = "SELECT pg_relation_filenode('keelson.%s')::bigint"
-	refuseDump     = `ALTER TABLE keelson.%s ADD CONSTRAINT "drop keelson's tables before you load a dump" CHECK (
+	refuseDump     = `ALTER TABLE keelson.%s ADD CONSTRAINT "stop keelson and drop its tables before you load a dump" CHECK (
 		current_setting('check_function_bodies') = 'on' OR current_setting('search_path') <> '' OR pg_relation_filenode(tableoid) <> '%d') NOT VALID`
 )
 
