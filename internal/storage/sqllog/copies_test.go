@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,6 +132,14 @@ func TestLogicalSubscriber(t *testing.T) {
 	subscriber.exec(t, disable)
 	writeTo(subscriber)
 
+	const setState = "UPDATE pg_subscription_rel SET srsubstate = '%s' WHERE srrelid = 'NAME.log'::regclass"
+	subscriber.exec(t, fmt.Sprintf(setState, "d")) // as when the first copy meets keelson's own rows
+	refuses(subscriber.as("NAME:first"), "and subscribe again")
+	if _, err := postgres.Inspect(t.Context(), subscriber.as("NAME:first")); err == nil {
+		t.Error("an unfinished copy can be read")
+	}
+	subscriber.exec(t, fmt.Sprintf(setState, "r"))
+
 	subscriber.exec(t, "REVOKE SELECT (subenabled) ON pg_subscription FROM PUBLIC")
 	defer subscriber.exec(t, "GRANT SELECT (subenabled) ON pg_subscription TO PUBLIC")
 	refuses(subscriber.as("NAME:first"), "drop the subscription")
@@ -173,4 +183,33 @@ func TestDumpAfterStart(t *testing.T) {
 		}
 		testaid.Must(t, d.load(t, d.url(d.name), sharedtest.Quiet()).Close())
 	}
+}
+
+// TestImportCheckBesideFirstStart: with --restore-if-empty, a server looks for data while another one creates the tables.
+func TestImportCheckBesideFirstStart(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	eachDatabase(t, func(t *testing.T, d database) {
+		for range 15 {
+			url := d.url(d.fresh().name)
+			target, err := pick[driver.Location](d, postgres.Place(url), mysql.Place(url)).Target(&driver.Config{Logger: sharedtest.Quiet()}, false)
+			testaid.Must(t, err)
+			var started atomic.Bool
+			var checks sync.WaitGroup
+			for range 3 {
+				checks.Go(func() {
+					for !started.Load() && !t.Failed() {
+						if err := target.Check(t.Context()); err != nil {
+							t.Error(err)
+						}
+					}
+				})
+			}
+			log, err := d.open(url, sharedtest.Quiet())
+			started.Store(true)
+			checks.Wait()
+			testaid.Must(t, err)
+			testaid.Must(t, log.Close())
+		}
+	})
 }

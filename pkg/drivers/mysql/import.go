@@ -32,6 +32,14 @@ const (
 
 // Check implements datalog.Target.
 func (t target) Check(ctx context.Context) error {
+	err := t.check(ctx)
+	for isCode(err, codeRebuilt) { // another server is creating the tables
+		err = t.check(ctx)
+	}
+	return err
+}
+
+func (t target) check(ctx context.Context) error {
 	c, err := openSnapshot(ctx, t.url, nil)
 	switch {
 	case errors.Is(err, ErrNoData), errors.Is(err, errNoVersion), errors.Is(err, errUnfinished):

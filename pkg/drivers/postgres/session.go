@@ -152,7 +152,7 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn, subscriber str
 		}
 		return found, err
 	}
-	if err := subscriberError(string(row[5])); err != nil && !s.selector.Replicas {
+	if err := subscriberError(string(row[5])); err != nil && (!s.selector.Replicas || string(row[5]) == unfinished) {
 		return sqllog.Findings{Refusal: err}, err
 	}
 	if clock, err := strconv.ParseInt(string(row[6]), 10, 64); err == nil && time.Since(asked) < clockPrecision {
