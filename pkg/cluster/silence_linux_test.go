@@ -74,7 +74,7 @@ func TestEmptyPairWaitsForWitness(t *testing.T) {
 	for _, flag := range []string{"join", "initial-cluster"} {
 		t.Run(flag, func(t *testing.T) {
 			t.Parallel()
-			share := filepath.Join(t.TempDir(), "share")
+			share := filepath.Join(testaid.ShortDir(t), "share") // a node that stops does not wait for its last write there
 			all := newMachines(t, 2)
 			for i, m := range all {
 				m.cfg.Name, m.cfg.Cluster.Witness = fmt.Sprint("n", i), share
