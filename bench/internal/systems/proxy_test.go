@@ -28,7 +28,7 @@ func TestDelaysOverlap(t *testing.T) {
 func TestProxyDelaysAnswers(t *testing.T) {
 	const delay = 50 * time.Millisecond
 	target := t.TempDir()
-	l, err := net.Listen("unix", filepath.Join(target, postgresSocket))
+	l, err := net.Listen("unix", filepath.Join(target, "s"))
 	if err != nil {
 		t.Fatal(err)
 	}
