@@ -22,6 +22,9 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 )
 
 // In this program and the commands that it runs, every name leads to 127.0.0.1, as slowly as behind two dead name servers.
@@ -83,6 +86,16 @@ func TestSlowNameServer(t *testing.T) {
 		"credentials": backupWithRole,
 		"bucket":      bucketTimeout,
 		"cluster":     clusterGuards,
+		"postgres": func(t *testing.T) {
+			port := servertest.FreePort(t)
+			pgtest.ForTest(t, "listen_addresses=127.0.0.1", "port="+port)
+			clitest.NewServer(t, fmt.Sprintf("--datastore=postgres://%s:%s@slow.test:%s/postgres", pgtest.User, pgtest.Password, port))
+		},
+		"mysql": func(t *testing.T) {
+			port := servertest.FreePort(t)
+			mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve")
+			clitest.NewServer(t, fmt.Sprintf("--datastore=mysql://%s:%s@slow.test:%s/keelson", mytest.User, mytest.Password, port))
+		},
 		"takeover": func(t *testing.T) {
 			clitest.StartProcess(t, testaid.ShortDir(t), nil, "kine", "--listen-address=unix://kine.sock", "--metrics-bind-address=0", "--endpoint="+database).Says("connection refused")
 		},

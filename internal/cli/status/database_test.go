@@ -59,16 +59,16 @@ func TestDatabaseCertificates(t *testing.T) {
 			dir, old, fresh := testaid.ShortDir(t), certtest.Named(t, "old"), certtest.Named(t, "new")
 			testaid.Must(t, os.Chmod(dir, 0o755))
 			db := start(t, dir, servertest.FreePort(t))
-			install := func(ca *certtest.Authority, hours time.Duration) {
-				ca.IssueAs(t, dir, "db", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(hours * time.Hour) })
+			install := func(ca *certtest.Authority, valid time.Duration) {
+				ca.IssueAs(t, dir, "db", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(valid) })
 				testaid.Must(t, errors.Join(db.own(dir+"/db.crt"), db.own(dir+"/db.key")))
 				db.exec(t, db.reload)
 			}
-			install(old, 3*24+1)
+			install(old, 73*time.Hour)
 			old.Write(t, dir+"/ca.crt")
 			s := clitest.NewServer(t, "--datastore="+db.url+dir+"/ca.crt")
 			clitest.Settles(t, clitest.ExitFailed, s.Status, "The database certificate", "expires in 3 days", "The database-ca certificate")
-			install(fresh, 90*24)
+			install(fresh, 90*24*time.Hour)
 			clitest.Settles(t, clitest.ExitFailed, s.Status, "will lose the database when it reconnects", "unknown authority")
 			fresh.Write(t, dir+"/ca.crt")
 			clitest.Settles(t, clitest.ExitFailed, s.Status, "The database-ca certificate", "~The database certificate", "~unknown authority")

@@ -17,8 +17,8 @@ func TestCertificateExpiry(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now().Truncate(time.Second)
 	key := func(name string) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", name)) }
-	issue := func(name, issuer string, days time.Duration) *x509.Certificate {
-		template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: now.Add(days * day), IsCA: true, BasicConstraintsValid: true}
+	issue := func(name, issuer string, days int) *x509.Certificate {
+		template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: now.Add(time.Duration(days) * day), IsCA: true, BasicConstraintsValid: true}
 		der, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{Subject: pkix.Name{CommonName: issuer}}, key(name).Public(), key(issuer))
 		testaid.Must(t, err)
 		cert, err := x509.ParseCertificate(der)
