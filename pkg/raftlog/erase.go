@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -28,6 +30,12 @@ func (l *Log) EraseApplied(ctx context.Context) error {
 	}
 	if err := l.local.Checkpoint(ctx); err != nil {
 		return err
+	}
+	// An entry can be applied before the WAL has recorded its commit, which a mark needs.
+	for end := time.Now().Add(l.reads.timeout); d.committed.Load() < m.index && time.Now().Before(end); {
+		if !jobs.Sleep(ctx, l.node.tick) {
+			return ctx.Err()
+		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
