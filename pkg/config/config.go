@@ -1,5 +1,5 @@
 // Package config reads the server's settings. In order of precedence they come from flags,
-// KEELSON_* variables, etcd's ETCD_* variables, a YAML file and the defaults. As in etcd,
+// KEELSON_* variables, etcd's ETCD_* variables, a YAML file, a preset and the defaults. As in etcd,
 // ETCD_* variables are ignored if there is a file.
 //
 // The flags are the only list of settings. A variable is the flag's name in
@@ -80,6 +80,7 @@ type Config struct {
 	ConfigFile string
 	TimerSlack time.Duration // of the process; 0 is the default
 
+	preset  string
 	groups  []Group
 	compat  *pflag.FlagSet // see compatFlags
 	gates   gatesValue
@@ -193,6 +194,9 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 		return usageLines(strings.Split(err.Error(), "\n"))
 	}
 	c.Warnings = append(c.Warnings, warnings...)
+	if err := c.applyPreset(fs); err != nil {
+		return err
+	}
 	return c.ignoreNestedWALDir()
 }
 

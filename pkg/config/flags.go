@@ -44,6 +44,7 @@ func (c *Config) group(title string) *pflag.FlagSet {
 func (c *Config) storageFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&c.ConfigFile, "config-file", "", "YAML configuration `file`; each key is a flag name without the leading dashes")
+	f.StringVar(&c.preset, "preset", "", "`name` of a set of defaults that other settings override; kubernetes turns on --compact-early, a history of 24h, daily snapshots and --restore-if-empty (default none)")
 	f.StringVar(&s.Name, "name", s.Name, "`name` of this member; with --token-file or --join, the name defaults to the host name")
 	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, used by one server at a time (default ./<name>.keelson)")
 	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "if the data directory holds etcd data, import the data and move etcd's files aside")
