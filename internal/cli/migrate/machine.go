@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/version"
 )
 
 const (
@@ -48,8 +49,8 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	}
 	server, dir := flags.Config.Server, data.Directory()
 	isNode := server.Cluster.InitialCluster != "" || len(server.Cluster.FlagsForNodes()) > 0
-	if dir == "" || isNode || !slices.Contains(server.ListenClientURLs, cli.PackagedServer) {
-		return nil, switchover.ErrLayout.Errorf("the keelson service is not a single server on SQLite that listens on %s", cli.PackagedServer)
+	if dir == "" || !slices.Contains(server.ListenClientURLs, cli.PackagedServer) {
+		return nil, switchover.ErrLayout.Errorf("the keelson service is not a server on SQLite that listens on %s", cli.PackagedServer)
 	}
 	state := func(ctx context.Context) (snapshot.State, error) {
 		if !layout.Inspect(dir).Database {
@@ -62,7 +63,9 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	}
 	return &switchover.Machine{
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
-		Timeout: timeout, Exec: execute, API: request, OldState: oldState,
+		Version: version.Version(), IsNode: isNode,
+		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
+		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
 		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
 		Revision: func(ctx context.Context) (int64, error) {
 			s, err := state(ctx)
@@ -84,6 +87,22 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 			return err
 		},
 	}, nil
+}
+
+func checkSettings(service *installed.Service, added [][2]string) error {
+	flags := cli.AddDataFlags(new(cobra.Command))
+	args := slices.Clone(service.Args)
+	for _, setting := range added {
+		args = append(args, "--"+setting[0]+"="+setting[1])
+	}
+	err := flags.Flags.Parse(config.Args(args, flags.Flags))
+	if err == nil {
+		err = flags.Config.Load(flags.Flags, service.Environ)
+	}
+	if err != nil {
+		return fmt.Errorf("keelson's settings do not suit a node of a cluster: %s", err.Error())
+	}
+	return nil
 }
 
 func hasUser(name string) bool {
@@ -137,11 +156,12 @@ func execute(ctx context.Context, args ...string) (string, error) {
 }
 
 // request reads the kubeconfig each time, because k3s rewrites it when it starts.
-func request(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error) {
+func request(ctx context.Context, kubeconfig, server, method, path string, body any) (map[string]any, error) {
 	c, err := client.Open(client.Options{Kubeconfig: kubeconfig})
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
+	c.Server = cmp.Or(server, c.Server)
 	return c.Do(ctx, method, path, body)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,8 +19,9 @@ import (
 )
 
 const help = `Migrate moves a running k3s, k0s or kubeadm cluster from SQLite or etcd to the keelson
-service on this machine. Run it as root on the cluster's only control plane node. It prints
-its plan and asks before it changes anything.
+service on this machine. Run it as root on every control plane node: the commands wait for
+each other. With k0s, there must be only one. Migrate prints its plan and asks before it
+changes anything.
 
 The API is down for about a minute, and pods keep running. If a step fails, the cluster
 returns to its previous datastore. If migrate is killed or the machine reboots, the API may
@@ -48,7 +50,7 @@ func Command() *cobra.Command {
 	cmd.Flags().BoolVar(&o.back, "back", false, "return to the previous datastore, with all writes made since")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "run the checks and print the plan, but change nothing")
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum `time` to wait for a component to stop or start")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum `time` to wait for the other nodes, or for a component to stop or start")
 	return cmd
 }
 
@@ -108,6 +110,9 @@ func printPlan(cmd *cobra.Command, p *switchover.Plan) {
 	if p.Unfinished {
 		cli.Printf(cmd, "An earlier migration was interrupted.")
 	}
+	if nodes := p.Nodes(); nodes != nil && !p.Unfinished {
+		cli.Printf(cmd, "The control plane nodes are %s. Run this command on each: all follow the same plan.", strings.Join(nodes, ", "))
+	}
 	cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
 	for i, step := range p.Steps() {
 		cli.Printf(cmd, "  %d. %s", i+1, step.Text)
@@ -121,6 +126,11 @@ func printPlan(cmd *cobra.Command, p *switchover.Plan) {
 // explain adds the state of the cluster, and what to do next.
 func explain(p *switchover.Plan, err error) error {
 	switch {
+	case errors.Is(err, switchover.ErrUnfinished) && p.Nodes() != nil:
+		return advice.Hint(err, "\nThe API may be down. Fix the cause, and run this command again on each node that keelson status names.")
+	case errors.Is(err, switchover.ErrRolledBack) && p.Nodes() != nil:
+		return advice.Hint(err, "\nThis node runs on %s, with all the data. Finish any node that keelson status names. "+
+			"To try again, then run this command on every node.", p.Datastore(p.OnKeelson))
 	case errors.Is(err, switchover.ErrUnfinished):
 		return advice.Hint(err, "\nThe API may be down, and the current data is in %s. Fix the cause, and run keelson migrate or keelson migrate --back.", p.Datastore(p.OnKeelson))
 	case errors.Is(err, switchover.ErrRolledBack):
@@ -136,6 +146,11 @@ func explain(p *switchover.Plan, err error) error {
 	case errors.Is(err, switchover.ErrSwitched):
 		return advice.Hint(err, "\nIf you have finished the interrupted migration by hand, delete %s. "+
 			"To continue with the data in %s instead, undo that setting, and run this command again.", switchover.JournalFile, p.Datastore(false))
+	case errors.Is(err, switchover.ErrAbsent):
+		return advice.Hint(err, " Run this command on all control plane nodes at the same time, with the same version of keelson.")
+	case errors.Is(err, switchover.ErrByHand):
+		return advice.Hint(err, " If the API has accepted no writes that way, undo the change, and run this command again. "+
+			"Otherwise follow docs/migration.md#other-setups")
 	case errors.Is(err, switchover.ErrExpired):
 		return advice.Hint(err, " Renew etcd's certificates as follows, and run this command again:\n  %s", switchover.RenewCommand)
 	case errors.Is(err, switchover.ErrSeveral):

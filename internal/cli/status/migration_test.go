@@ -17,7 +17,7 @@ func TestStatusOfUnfinishedMigration(t *testing.T) {
 		`{`:                                    "Cannot check whether keelson migrate has finished",
 	} {
 		r := &health.Report{Verdict: health.OK}
-		addMigration(r, fstest.MapFS{switchover.JournalFile[1:]: {Data: []byte(journal)}})
+		addMigration(t.Context(), r, fstest.MapFS{switchover.JournalFile[1:]: {Data: []byte(journal)}})
 		if !testaid.Shows(t, r.Text(), want) || (r.Verdict == health.Unhealthy) != strings.Contains(journal, "Unfinished") {
 			t.Errorf("%s: %s\n%s", journal, r.Verdict, r.Text())
 		}

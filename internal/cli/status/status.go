@@ -136,7 +136,7 @@ func newStatus(environ []string) *cobra.Command {
 		}
 		r, _ := p.Report(ctx) // the report includes the error
 		if packaged {
-			addMigration(r, installed.Root)
+			addMigration(ctx, r, installed.Root)
 		}
 		if err := f.print(cmd, r, r.Text()); err != nil || r.Verdict == health.OK {
 			return err

@@ -16,12 +16,12 @@ import (
 )
 
 // openEtcd fails while etcd runs.
-func (p *Plan) openEtcd() (*bolt.DB, error) {
-	return bolt.Open(filepath.Join(p.Old, etcddir.Database), 0, &bolt.Options{ReadOnly: true, Timeout: time.Millisecond})
+func openEtcd(file string) (*bolt.DB, error) {
+	return bolt.Open(file, 0, &bolt.Options{ReadOnly: true, Timeout: time.Millisecond})
 }
 
 func (p *Plan) checkEtcdStopped() error {
-	db, err := p.openEtcd()
+	db, err := openEtcd(filepath.Join(p.Old, etcddir.Database))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -46,15 +46,17 @@ func (p *Plan) checkMembers(ctx context.Context) error {
 	return errors.Join(err, db.Close())
 }
 
+func (p *Plan) exportFile() string { return filepath.Join(p.Old, "keelson-export.db") }
+
 // exportToEtcd replaces the database of the stopped member, and keeps its write-ahead log, which
 // the import has found to be fully applied. This needs no etcdutl, which nodes rarely have.
 func (p *Plan) exportToEtcd(ctx context.Context) error {
-	file := filepath.Join(p.Old, "keelson-export.db")
+	file := p.exportFile()
 	defer func() { _ = os.Remove(file) }()
 	if err := p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=" + file}); err != nil {
 		return err
 	}
-	if err := p.copyIdentity(file); err != nil {
+	if err := copyIdentity(filepath.Join(p.Old, etcddir.Database), file); err != nil {
 		return err
 	}
 	if err := p.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", p.DataDir, file}); err != nil {
@@ -63,8 +65,8 @@ func (p *Plan) exportToEtcd(ctx context.Context) error {
 	return rename(file, filepath.Join(p.Old, etcddir.Database))
 }
 
-// copyIdentity gives a snapshot the old member's cluster, storage version and position in the log.
-func (p *Plan) copyIdentity(file string) error {
+// copyIdentity gives a snapshot the old member's cluster, storage version and position in the log, and any further buckets.
+func copyIdentity(member, file string, buckets ...string) error {
 	info, err := os.Stat(file)
 	if err != nil {
 		return err
@@ -72,7 +74,7 @@ func (p *Plan) copyIdentity(file string) error {
 	if err := os.Truncate(file, info.Size()-sha256.Size); err != nil {
 		return err
 	}
-	old, err := p.openEtcd()
+	old, err := openEtcd(member)
 	if err != nil {
 		return err
 	}
@@ -83,7 +85,8 @@ func (p *Plan) copyIdentity(file string) error {
 	}
 	return errors.Join(old.View(func(from *bolt.Tx) error {
 		return db.Update(func(to *bolt.Tx) (err error) {
-			for _, name := range [][]byte{[]byte("cluster"), []byte("members"), []byte("members_removed")} {
+			for _, text := range append(buckets, "cluster", "members", "members_removed") {
+				name := []byte(text)
 				err = cmp.Or(err, to.DeleteBucket(name))
 				bucket, createErr := to.CreateBucket(name)
 				if err = cmp.Or(err, createErr); err == nil && from.Bucket(name) != nil {

@@ -14,6 +14,7 @@ import (
 
 const (
 	k3sData       = "/var/lib/rancher/k3s/server/db"
+	k3sEtcdTLS    = "/var/lib/rancher/k3s/server/tls/etcd/"
 	k3sKubeconfig = "/etc/rancher/k3s/k3s.yaml"
 	k3sConfig     = "/etc/rancher/k3s/config.yaml"
 	k3sDropIn     = k3sConfig + ".d/keelson.yaml"
@@ -29,6 +30,9 @@ var k3sCustom = regexp.MustCompile(`(?m)^(?:[^#\n]*?[\s'"={,])?(` +
 
 // k3sDefault matches such settings with their default values, which installers spell out.
 var k3sDefault = regexp.MustCompile(`[\w-]+['"]?[ =:]+(""|''|['"]?(/var/lib/rancher/k3s/?|` + k3sConfig + `)(['"\s]|$))`)
+
+// k3sJoin matches the setting that names another server. With a datastore endpoint, it does not select etcd.
+var k3sJoin = regexp.MustCompile(`(?m)(^|[\s'"={,])(--server|-s|server:|K3S_URL)([\s'"=]|$)`)
 
 // namesKeelson matches a setting that names keelson's socket.
 var namesKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
@@ -60,6 +64,12 @@ func (k k3s) inspect(ctx context.Context) error {
 	}
 	if err := k.checkSettings(ctx); err != nil || !k.Etcd {
 		return err
+	}
+	if k.Cluster != nil {
+		k.Cluster.TLS = etcdTLS{
+			Endpoint: "https://127.0.0.1:2379", CA: k3sEtcdTLS + "server-ca.crt", Cert: k3sEtcdTLS + "client.crt", Key: k3sEtcdTLS + "client.key",
+			PeerCA: k3sEtcdTLS + "peer-ca.crt", Secret: k3sEtcdTLS + "peer-ca.key",
+		}
 	}
 	settings, err := k.settings(ctx)
 	k.Notes = append(k.Notes, k3sSnapshotNote(settings))
@@ -98,6 +108,9 @@ func (k k3s) checkSettings(ctx context.Context) error {
 	for file, text := range settings {
 		if namesKeelson.MatchString(text) {
 			return ErrEndpoint.Errorf("%s points k3s at keelson", file)
+		}
+		if k.Cluster != nil {
+			text = k3sJoin.ReplaceAllString(text, "$1$3")
 		}
 		if found := k3sCustom.FindStringSubmatch(k3sDefault.ReplaceAllString(text, " $3")); found != nil {
 			return ErrLayout.Errorf("%s sets %q, so k3s may not use its default datastore", file, found[1])

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"regexp"
 	"slices"
@@ -66,8 +67,29 @@ func (k kubeadm) inspect(ctx context.Context) error {
 		return ErrLayout.Errorf("kube-apiserver does not use just the local etcd as kubeadm sets it up")
 	}
 	k.Etcd, k.Old = true, k.Root+dir
+	if k.Cluster != nil {
+		k.inspectNode(parse(string(api)), parse(string(etcd)))
+	}
 	k.EtcdYAML, err = format(at(config, "etcd"))
 	return err
+}
+
+func (k kubeadm) inspectNode(apiPod, etcdPod *yaml.Node) {
+	api, etcd := podFlags(apiPod, "kube-apiserver"), podFlags(etcdPod, "etcd")
+	k.Cluster.APIServer = "https://" + net.JoinHostPort(api["advertise-address"], cmp.Or(api["secure-port"], "6443"))
+	k.Cluster.TLS = etcdTLS{
+		Endpoint: api["etcd-servers"], CA: api["etcd-cafile"], Cert: api["etcd-certfile"], Key: api["etcd-keyfile"],
+		PeerCA: etcd["peer-trusted-ca-file"], Secret: api["service-account-signing-key-file"],
+	}
+}
+
+func podFlags(pod *yaml.Node, container string) map[string]string {
+	flags := map[string]string{}
+	for _, arg := range at(pod, "spec", "containers", container, "command").Content {
+		name, value, _ := strings.Cut(strings.TrimPrefix(arg.Value, "--"), "=")
+		flags[name] = value
+	}
+	return flags
 }
 
 func (k kubeadm) checkUnswitched(context.Context) error {

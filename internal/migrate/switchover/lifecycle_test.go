@@ -21,9 +21,9 @@ import (
 // answer gives the API a fixed answer for one path, and returns the bodies of the requests for it.
 func (m *machine) answer(path, text string) (bodies *[]any) {
 	others, bodies := m.API, new([]any)
-	m.API = func(ctx context.Context, kubeconfig, method, asked string, body any) (object map[string]any, err error) {
+	m.API = func(ctx context.Context, kubeconfig, server, method, asked string, body any) (object map[string]any, err error) {
 		if asked != path {
-			return others(ctx, kubeconfig, method, asked, body)
+			return others(ctx, kubeconfig, server, method, asked, body)
 		}
 		*bodies = append(*bodies, body)
 		err = json.Unmarshal([]byte(text), &object)

@@ -26,19 +26,23 @@ type Machine struct {
 	DataDir string
 	User    string
 	Quota   int64
+	Version string        // of keelson
+	IsNode  bool          // the service has the settings of a cluster
 	Timeout time.Duration // for a component to start or stop
 
 	Backups    []string // the locations of keelson's backups
 	ConfigFile string   // keelson's; empty if the service has none
 	// HasSetting reports whether the operator has given the service this flag, in any way.
 	HasSetting func(name string) bool
+	// CheckSettings fails if the service could not start with these further settings.
+	CheckSettings func(added [][2]string) error
 	// HasUser reports whether the machine has an account with this name.
 	HasUser func(name string) bool
 
 	// Exec runs systemctl, chown, crictl or a keelson command, and returns its output.
 	Exec func(ctx context.Context, args ...string) (string, error)
-	// API sends a request to Kubernetes.
-	API func(ctx context.Context, kubeconfig, method, path string, body any) (map[string]any, error)
+	// API sends a request to Kubernetes. If server is set, it replaces the URL in the kubeconfig.
+	API func(ctx context.Context, kubeconfig, server, method, path string, body any) (map[string]any, error)
 	// Revision returns the revision of keelson's data, or 0 if there is none.
 	Revision func(ctx context.Context) (int64, error)
 	// IsBlank reports whether keelson's data comes from a reset, and has had no write since.
@@ -71,22 +75,33 @@ func (m *Machine) systemctl(ctx context.Context, commands ...string) error {
 
 // await repeats try until it succeeds.
 func (m *Machine) await(ctx context.Context, what string, try func() error) error {
-	for deadline := time.Now().Add(m.Timeout); ctx.Err() == nil; time.Sleep(time.Second) {
+	return repeat(ctx, m.Timeout, time.Second/4, what, try)
+}
+
+func repeat(ctx context.Context, limit, pause time.Duration, what string, try func() error) error {
+	for deadline := time.Now().Add(limit); ctx.Err() == nil; time.Sleep(pause) {
 		if err := try(); err == nil {
 			return nil
 		} else if time.Now().After(deadline) {
-			return fmt.Errorf("waited %v for %s: %w", m.Timeout, what, err)
+			return fmt.Errorf("waited %v for %s: %w", limit, what, err)
 		}
 	}
 	return ctx.Err()
 }
 
+func (p *Plan) apiServer() string {
+	if p.Cluster == nil {
+		return ""
+	}
+	return p.Cluster.APIServer
+}
+
 func (p *Plan) get(ctx context.Context, path string) (map[string]any, error) {
-	return p.API(ctx, p.distribution().describe(true).kubeconfig, http.MethodGet, path, nil)
+	return p.API(ctx, p.distribution().describe(true).kubeconfig, p.apiServer(), http.MethodGet, path, nil)
 }
 
 func (p *Plan) patch(ctx context.Context, path string, change map[string]any) error {
-	_, err := p.API(ctx, p.distribution().describe(true).kubeconfig, http.MethodPatch, path, change)
+	_, err := p.API(ctx, p.distribution().describe(true).kubeconfig, p.apiServer(), http.MethodPatch, path, change)
 	return err
 }
 

@@ -235,7 +235,7 @@ func (m *machine) exec(_ context.Context, args ...string) (out string, err error
 	return out, m.fault()
 }
 
-func (m *machine) api(_ context.Context, _, method, _ string, body any) (map[string]any, error) {
+func (m *machine) api(_ context.Context, _, _, method, _ string, body any) (map[string]any, error) {
 	if err := m.fault(); err != nil {
 		return nil, err
 	}

@@ -29,6 +29,8 @@ const (
 	ErrExpired    advice.Code = "etcd-certificate-expired"
 	ErrOldUsed    advice.Code = "old-datastore-used"
 	ErrSwitched   advice.Code = "switched-by-hand"
+	ErrByHand     advice.Code = "node-changed-by-hand"
+	ErrAbsent     advice.Code = "node-absent"
 	ErrRolledBack advice.Code = "rolled-back"
 	ErrUnfinished advice.Code = "unfinished"
 )
@@ -59,6 +61,10 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	p.detached = p.OnKeelson && p.distribution().isDetached()
 	p.measure()
 	switch {
+	case p.Cluster != nil && (p.OnKeelson || p.Unfinished):
+		return p, p.cluster().checkStored(ctx)
+	case m.IsNode:
+		return p, ErrLayout.Errorf("the keelson service is a node of a cluster that this command has not set up")
 	case !toKeelson && p.Old == "" && exists(m.Root+k0sKubeconfig):
 		return p, advice.Hint(errors.New("there is no migration to undo on this machine"), ": follow docs/kubernetes/k0s.md#the-way-back")
 	case !toKeelson && p.Old == "":
@@ -111,9 +117,19 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 	}
 	if earlier.UID == p.UID {
 		p.Abandoned, p.StoreID = earlier.Abandoned, earlier.StoreID
+		p.AbandonedNode, p.Unserved = earlier.AbandonedNode, earlier.Unserved
 	}
-	if err := cmp.Or(p.checkAlone(ctx), p.distribution().inspect(ctx), p.checkVersion(ctx)); err != nil {
+	err = p.checkAlone(ctx)
+	if errors.Is(err, ErrSeveral) && p.K0s == "" {
+		p.Cluster, err = new(clusterMove), nil
+	}
+	if err := cmp.Or(err, p.distribution().inspect(ctx), p.checkVersion(ctx)); err != nil {
 		return err
+	}
+	if p.Cluster != nil {
+		if err := p.cluster().inspectMembers(ctx); err != nil {
+			return err
+		}
 	}
 	p.Notes = append(p.Notes, p.backupNote())
 	p.measure()
@@ -125,12 +141,7 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 			return fmt.Errorf("%s is left from an earlier migration: move it away", file+aside)
 		}
 	}
-	if revision, err := p.Revision(ctx); err != nil {
-		return err
-	} else if revision > 1 && revision != p.Abandoned && !p.IsBlank(ctx) {
-		return ErrOccupied.Errorf("%s already has data, at revision %d", p.DataDir, revision)
-	}
-	if err := p.CheckBackups(ctx, strings.TrimSpace(p.StoreID)); err != nil {
+	if err := p.checkTarget(ctx); err != nil {
 		return err
 	}
 	if p.Quota > 0 && 2*p.Bytes > p.Quota { // half-empty pages can double the size
@@ -138,6 +149,22 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 	}
 	// A rollback needs room for an export, perhaps on the same disk.
 	return cmp.Or(durable.CheckRoom(p.DataDir, 3*p.Bytes, 0), durable.CheckRoom(p.Old, p.Bytes, 0))
+}
+
+// checkTarget checks that keelson's data and backups belong to no other store.
+func (p *Plan) checkTarget(ctx context.Context) error {
+	if p.Cluster == nil || !p.cluster().isAbandoned() {
+		if revision, err := p.Revision(ctx); err != nil {
+			return err
+		} else if revision > 1 && revision != p.Abandoned && !p.IsBlank(ctx) {
+			return ErrOccupied.Errorf("%s already has data, at revision %d", p.DataDir, revision)
+		}
+	}
+	err := p.CheckBackups(ctx, strings.TrimSpace(p.StoreID))
+	if errors.Is(err, ErrBackups) && p.Cluster != nil && p.cluster().adoptBackups(ctx) {
+		return nil
+	}
+	return err
 }
 
 func (p *Plan) checkAlone(ctx context.Context) error {

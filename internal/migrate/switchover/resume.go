@@ -24,12 +24,6 @@ func readJournal(root fs.FS) (j journal, _ error) {
 	return j, nil
 }
 
-// IsUnfinished reports whether a migration is running on the machine with this root, or was interrupted.
-func IsUnfinished(root fs.FS) (bool, error) {
-	j, err := readJournal(root)
-	return j.Unfinished, err
-}
-
 // checkResume compares the journal with the machine. An interruption leaves the API down, so the
 // operator may have started it by hand, on the datastore that the journal takes for outdated.
 func (p *Plan) checkResume(ctx context.Context) error {

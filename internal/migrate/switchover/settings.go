@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"syscall"
@@ -79,5 +80,21 @@ func withSetting(text, key, value string) (string, error) {
 	}
 	root := parse(text)
 	ensure(root, key, value)
+	return format(root)
+}
+
+// withoutSetting removes a key. It reformats the file only if deleting one line is not enough.
+func withoutSetting(text, key string) (string, error) {
+	var want, got map[string]any
+	if err := yaml.Unmarshal([]byte(text), &want); err != nil {
+		return "", err
+	}
+	delete(want, key)
+	edited := regexp.MustCompile(`(?m)^`+key+`:.*\n?`).ReplaceAllString(text, "")
+	if yaml.Unmarshal([]byte(edited), &got) == nil && reflect.DeepEqual(got, want) {
+		return edited, nil
+	}
+	root := parse(text)
+	unset(root, key)
 	return format(root)
 }

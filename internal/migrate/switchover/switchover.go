@@ -1,5 +1,5 @@
-// Package switchover moves the only control plane of a k3s, k0s or kubeadm cluster to the packaged
-// keelson service, and back.
+// Package switchover moves the control plane of a k3s, k0s or kubeadm cluster to the packaged
+// keelson service, and back. This comment describes a single node; cluster.go extends it to several.
 //
 // A journal says which datastore has the current data. Both directions take the same steps:
 //
@@ -51,6 +51,10 @@ type journal struct {
 
 	// Copied has the revision of the import, and that of each export since. See checkResume.
 	Copied []int64 `json:",omitempty"`
+
+	Cluster       *clusterMove `json:",omitempty"` // nil for a single control plane node
+	AbandonedNode uint64       `json:",omitempty"` // the ID of the node left in keelson, which a new migration may replace
+	Unserved      bool         `json:",omitempty"` // unless OnKeelson is set, no API has used that node
 }
 
 // distribution controls Kubernetes. Its methods are idempotent, and their changes are durable.
@@ -88,6 +92,9 @@ func (p *Plan) Steps() []Step {
 	if p.OnKeelson == p.toKeelson && !p.Unfinished && !p.detached {
 		return nil
 	}
+	if p.Cluster != nil {
+		return p.cluster().plan()
+	}
 	return p.steps(p.toKeelson)
 }
 
@@ -111,8 +118,11 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 }
 
 // Run carries out the plan, and announces each step. If a step fails or ctx is canceled, it rolls
-// back. Its error is ErrRolledBack or ErrUnfinished.
+// back. Its error is ErrRolledBack or ErrUnfinished, unless nothing was changed.
 func (p *Plan) Run(ctx context.Context, announce func(string)) error {
+	if p.Cluster != nil {
+		return p.cluster().run(ctx, announce)
+	}
 	err := p.move(ctx, p.toKeelson, announce)
 	if err == nil {
 		return nil
@@ -128,13 +138,20 @@ func (p *Plan) move(ctx context.Context, toKeelson bool, announce func(string)) 
 	if err := p.record(p.OnKeelson, true); err != nil {
 		return err
 	}
-	for _, step := range p.steps(toKeelson) {
+	if err := runSteps(ctx, p.steps(toKeelson), announce); err != nil {
+		return err
+	}
+	return p.record(toKeelson, false)
+}
+
+func runSteps(ctx context.Context, steps []Step, announce func(string)) error {
+	for _, step := range steps {
 		announce(step.Text)
 		if err := step.do(ctx); err != nil {
 			return err
 		}
 	}
-	return p.record(toKeelson, false)
+	return nil
 }
 
 // record updates the journal. After an error, either version may be on disk, so move writes it
@@ -193,9 +210,7 @@ func (p *Plan) replaceData(ctx context.Context) error {
 		return err
 	}
 	if revision, _ := p.Revision(ctx); revision > 1 && !blank {
-		if path := restore.KeptName(p.DataDir, revision, ""); restore.KeepFiles(path) == nil { // must not prevent a rollback
-			p.Kept = path
-		}
+		p.keepData(revision)
 	}
 	err := p.exec(ctx, []string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir})
 	if err != nil || p.StoreID == "" {
@@ -203,6 +218,12 @@ func (p *Plan) replaceData(ctx context.Context) error {
 	}
 	seed := continuous.Seed{Data: strings.TrimSpace(p.StoreID), Imported: true}
 	return errors.Join(seed.Save(p.DataDir), write(filepath.Join(p.DataDir, layout.BackupID), p.StoreID))
+}
+
+func (p *Plan) keepData(revision int64) {
+	if path := restore.KeptName(p.DataDir, revision, ""); restore.KeepFiles(path) == nil { // must not prevent a rollback
+		p.Kept = path
+	}
 }
 
 func (p *Plan) noteStoreID() {

@@ -154,7 +154,7 @@ func TestRefusals(t *testing.T) {
 		prepare func(*machine)
 		want    error // nil: any error
 	}{
-		"several control planes":      {kubeadm, func(m *machine) { m.nodes = 3 }, switchover.ErrSeveral},
+		"several servers on SQLite":   {sqlite, func(m *machine) { m.nodes = 3 }, switchover.ErrSeveral},
 		"both distributions":          {kubeadm, file(sqlite, ""), layout},
 		"external etcd":               {kubeadm, func(m *machine) { m.config = "etcd: {external: {}}" }, layout},
 		"second etcd":                 {kubeadm, flag(",https://b:2379"), layout},

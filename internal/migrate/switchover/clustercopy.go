@@ -1,0 +1,197 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+)
+
+const tokenFile = "/etc/keelson/token"
+
+func (c cluster) retiredDatabase() string { return filepath.Join(c.oldFiles()[0]+aside, "snap", "db") }
+
+// fencedSource replaces the alarms of a source.
+type fencedSource struct {
+	snapshot.Source
+	alarms []snapshot.Alarm
+}
+
+func (f fencedSource) State() snapshot.State {
+	state := f.Source.State()
+	state.Alarms = f.alarms
+	return state
+}
+
+// importCopy copies the stopped member. The new cluster's ID is a digest of the data, so
+// nodes whose copies differ never meet, and the move fails.
+func (c cluster) importCopy(ctx context.Context) error {
+	old, err := etcdfile.Open(ctx, c.retiredDatabase(), etcdfile.OpenOptions{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = old.Close() }()
+	members, err := old.Members()
+	if err := cmp.Or(err, c.checkStopped(old.State(), members)); err != nil {
+		return err
+	}
+	src := fencedSource{Source: old}
+	var nodes []string
+	for i, node := range c.Members {
+		src.alarms = append(src.alarms, snapshot.Alarm{Member: uint64(c.fence(i)), Alarm: int32(pb.AlarmType_CORRUPT)})
+		nodes = append(nodes, node.Name+"="+node.PeerURL)
+	}
+	config := driver.Config{Name: c.Members[c.Self].Name, ImportName: lineage.RestoredName(strings.TrimSpace(c.StoreID))}
+	config.Cluster = driver.ClusterConfig{InitialCluster: strings.Join(nodes, ","), InitialClusterToken: c.ID}
+	if c.IsBlank(ctx) {
+		config.ImportName = lineage.ResetName()
+	} else if c.Abandoned > 1 && !c.Unserved {
+		c.keepData(c.Abandoned)
+	}
+	c.Unserved = true
+	target, err := drivers.Directory(c.DataDir).Target(&config, true)
+	if err := cmp.Or(err, c.reach(stageBegun)); err != nil {
+		return err
+	}
+	if _, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), src, nil); err != nil {
+		return err
+	}
+	return c.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", c.retiredDatabase(), c.DataDir})
+}
+
+// checkStopped checks that the fence has held until etcd stopped. Its log then has only refused writes beyond the database.
+func (m *clusterMove) checkStopped(old snapshot.State, members int) error {
+	switch {
+	case members != len(m.Members):
+		return fmt.Errorf("etcd now has %d members", members)
+	case old.Revision != m.CopyRevision || !slices.ContainsFunc(old.Alarms, func(a snapshot.Alarm) bool { return alarm(a.Member) == m.fence(m.Self) }):
+		return errors.New("etcd's alarm was cleared before etcd stopped")
+	}
+	return nil
+}
+
+// nodeSettings are those of docs/start/ha.md.
+func (c cluster) nodeSettings() [][2]string {
+	var urls []string
+	for _, node := range c.Members {
+		urls = append(urls, node.PeerURL)
+	}
+	return [][2]string{
+		{"listen-peer-urls", urls[c.Self]}, {"join", strings.Join(urls, ",")}, {"cluster-size", strconv.Itoa(len(urls))}, {"token-file", tokenFile},
+	}
+}
+
+func (c cluster) editSettings(edit func(text, key, value string) (string, error)) error {
+	content, err := os.ReadFile(c.ConfigFile)
+	if err != nil {
+		return err
+	}
+	text := string(content)
+	for _, setting := range c.nodeSettings() {
+		if text, err = edit(text, setting[0], setting[1]); err != nil {
+			return fmt.Errorf("%s: %w", c.ConfigFile, err)
+		}
+	}
+	if text == string(content) { // a read-only file must not prevent the rollback
+		return nil
+	}
+	return rewrite(c.ConfigFile, text)
+}
+
+func (c cluster) startNode(ctx context.Context) error {
+	token, err := c.derive("token " + c.ID)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(write(c.Root+tokenFile, token+"\n"), c.editSettings(withSetting)); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, []string{"chown", "-RH", c.User + ":", c.DataDir, c.Root + tokenFile}); err != nil {
+		return err
+	}
+	if err := c.systemctl(ctx, "enable --now --no-block keelson"); err != nil {
+		return err
+	}
+	return c.reach(stageCopied)
+}
+
+// exportCopy prepares a new database for this node's etcd member. It keeps the member's fence, because etcd
+// will replay the end of its log, which has writes that it refused.
+func (c cluster) exportCopy(ctx context.Context) error {
+	file := c.exportFile()
+	if err := c.exec(ctx, []string{"keelson", "export", "--force", "--from=" + c.socket(), "--to=" + file}); err != nil {
+		return err
+	}
+	if err := copyIdentity(c.retiredDatabase(), file, "alarm"); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", c.socket(), file}); err != nil {
+		return err
+	}
+	state, err := etcdState(ctx, file)
+	if err != nil {
+		return err
+	}
+	digest := sha256.Sum256(fmt.Appendln(nil, state.Revision, state.Compacted, state.Leases))
+	c.CopyRevision, c.Digest = state.Revision, fmt.Sprintf("%x", digest)
+	return c.reach(stageCopied)
+}
+
+func etcdState(ctx context.Context, file string) (snapshot.State, error) {
+	db, err := etcdfile.Open(ctx, file, etcdfile.OpenOptions{})
+	if err != nil {
+		return snapshot.State{}, err
+	}
+	return db.State(), db.Close()
+}
+
+// leaveKeelson makes way for etcd. Without the cluster's settings, keelson refuses to serve a node's data.
+func (c cluster) leaveKeelson(ctx context.Context) error {
+	if c.Back && exists(c.retiredDatabase()) {
+		if err := c.installExport(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
+		return err
+	}
+	err := c.editSettings(func(text, key, _ string) (string, error) { return withoutSetting(text, key) })
+	if err := cmp.Or(err, remove(c.Root+tokenFile)); err != nil {
+		return err
+	}
+	c.StoreID = cmp.Or(lineage.Load(c.DataDir).Data, c.StoreID)
+	c.AbandonedNode = c.nodeID()
+	if c.Back {
+		c.Abandoned = c.CopyRevision
+	}
+	if err := c.reach(stageDecided); err != nil {
+		return err
+	}
+	return c.restoreOld()
+}
+
+func (c cluster) installExport(ctx context.Context) error {
+	if err := rename(c.exportFile(), c.retiredDatabase()); err != nil {
+		return err
+	}
+	state, err := etcdState(ctx, c.retiredDatabase())
+	if err == nil && state.Revision != c.CopyRevision {
+		return fmt.Errorf("%s is missing, so this member would serve revision %d instead of %d", c.exportFile(), state.Revision, c.CopyRevision)
+	}
+	return err
+}
