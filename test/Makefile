@@ -15,7 +15,7 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := galera helm image k0s kine managed minio node packages patroni servers upstream
+JOBS := controlplanes galera helm image k0s kine managed minio node packages patroni servers upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -45,7 +45,7 @@ upstream:
 	$(GOTEST) -timeout 90m -v ./upstream
 	$(GOTEST) $(call marked,$@) ./postgres
 
-image packages:
+controlplanes image packages:
 	$(GOTEST) -timeout 90m -v ./$@
 
 etcdctl:

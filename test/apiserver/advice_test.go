@@ -91,7 +91,18 @@ func damageCommands(t *testing.T) []string {
 	testaid.Must(t, err)
 	page, err := os.ReadFile(filepath.Join(root, "docs", "objects.md"))
 	testaid.Must(t, err)
-	return commandsBelow(t, strings.ReplaceAll(string(page), "\n## ", "\n### "), "A damaged object")
+	_, text, _ := strings.Cut(string(page), "# A damaged object\n")
+	text, _, _ = strings.Cut(text, "\n##")
+	var commands []string
+	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
+		if command, ok := strings.CutPrefix(line, "    "); ok {
+			commands = append(commands, strings.TrimSpace(command))
+		}
+	}
+	if len(commands) == 0 {
+		t.Fatal("the section has no commands")
+	}
+	return commands
 }
 
 // followDamageAdvice damages a ConfigMap, and repairs it with the commands of docs/objects.md.

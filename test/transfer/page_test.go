@@ -88,7 +88,7 @@ var sections = map[string]func(*world){
 }
 
 // elsewhere names the tests of the other sections.
-var elsewhere = map[string]string{"One control plane node": "TestK3s", "In kubeadm's static pod": "test/apiserver TestKubeadmMigration"}
+var elsewhere = map[string]string{"One control plane node": "TestK3s", "Several control plane nodes": "test/controlplanes TestMove"}
 
 // TestMigrationPage runs every command of docs/migration.md, section by section.
 func TestMigrationPage(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 //
 // Invariant: these exclude each other for good. No node clears such a seal, so the revision stays,
 // and the move stays open. A seal of an earlier revision came too late, and means nothing.
+// A node seals only the revision of its copy, so etcd never wins after keelson has accepted a write that etcd lacks.
 //
 // On the way to keelson, each copy starts with one fence for every node, and a node votes by clearing its
 // own. Until then keelson cannot win, so the node may return to etcd alone, even if keelson never starts.
@@ -62,6 +63,8 @@ type clusterMove struct {
 	Digest       string // of the export's revisions and leases
 
 	MemberIDs map[string]uint64 // by peer URL, when this node finished; a node that is replaced never will
+
+	leads bool // this node was the leader of etcd at the fence
 }
 
 func (m *clusterMove) fence(node int) alarm      { return newAlarm(m.ID, "fence", node) }
@@ -90,9 +93,9 @@ type action string
 const (
 	actWait       action = "wait"
 	actVote       action = "vote"
-	actSeal       action = "seal"   // at the view's revision
-	actClose      action = "close"  // fails while there is an alarm
-	actCancel     action = "cancel" // clear the view's alarms, and close
+	actSeal       action = "seal"    // at the view's revision
+	actClose      action = "close"   // fails while there is an alarm
+	actUnblock    action = "unblock" // clear the view's alarms, and close
 	actUseEtcd    action = "use etcd"
 	actUseKeelson action = "use keelson"
 )
@@ -119,6 +122,8 @@ func (m *clusterMove) decide(v view, giveUp bool) action {
 func (m *clusterMove) decideForward(v view, giveUp bool) action {
 	voted := m.Stage == stageVoted
 	switch {
+	case voted && v.revision != m.CopyRevision:
+		return actUnblock
 	case giveUp || voted && slices.Contains(v.peers, runsEtcd):
 		return actSeal
 	case !voted && slices.ContainsFunc(v.peers, func(p program) bool { return p != runsKeelson }):
@@ -134,7 +139,7 @@ func (m *clusterMove) decideForward(v view, giveUp bool) action {
 func (m *clusterMove) decideBack(v view, giveUp bool) action {
 	switch {
 	case giveUp || v.revision != m.CopyRevision:
-		return actCancel
+		return actUnblock
 	case !slices.Contains(v.alarms, m.vote(m.Self)):
 		return actVote
 	case len(m.awaited(v)) == 0:

@@ -45,14 +45,14 @@ func TestDecide(t *testing.T) {
 		{"a minority has returned", forward, stageVoted, stays, open(runsEtcd, 1, m.fence(1)), actSeal},
 		{"the majority has returned", forward, stageVoted, stays, silent(runsEtcd), actUseEtcd},
 		{"sealed", forward, stageVoted, stays, open(runsKeelson, 1, m.seal(1)), actUseEtcd},
-		{"a lease expired before the seal", forward, stageVoted, givesUp, open(runsKeelson, 2, m.seal(1)), actSeal},
+		{"keelson has accepted a write", forward, stageVoted, givesUp, open(runsKeelson, 2, m.seal(1)), actUnblock},
 		{"closed beats everything", forward, stageVoted, givesUp, view{closed: true, peers: []program{runsEtcd}, alarms: []alarm{m.seal(0)}}, actUseKeelson},
 
 		{"exported", back, stageCopied, stays, open(runsKeelson, 1), actVote},
 		{"the copies differ", back, stageVoted, stays, open(runsKeelson, 1, m.vote(0), other.vote(1)), actWait},
 		{"all have exported", back, stageVoted, stays, open(runsKeelson, 1, m.vote(0), m.vote(1)), actSeal},
-		{"a write came before the seal", back, stageVoted, stays, open(runsKeelson, 2, m.vote(0), m.vote(1), m.seal(1)), actCancel},
-		{"gives up", back, stageBegun, givesUp, open(runsKeelson, 1), actCancel},
+		{"a write came before the seal", back, stageVoted, stays, open(runsKeelson, 2, m.vote(0), m.vote(1), m.seal(1)), actUnblock},
+		{"gives up", back, stageBegun, givesUp, open(runsKeelson, 1), actUnblock},
 		{"gives up too late", back, stageVoted, givesUp, open(runsKeelson, 1, m.seal(1)), actUseEtcd},
 		{"returns late", back, stageVoted, stays, silent(runsEtcd), actUseEtcd},
 		{"has no export for that etcd", back, stageBegun, givesUp, silent(runsEtcd), actWait},
@@ -119,7 +119,7 @@ func (m model) decide(w world, i int, answers, giveUp bool) world {
 		n.stage, n.subject = stageVoted, 1<<i
 	case actSeal:
 		n.subject = 1 << slices.Index(m.alarms, move.seal(w.revision))
-	case actCancel:
+	case actUnblock:
 		n.subject = w.alarms
 	default:
 	}
@@ -134,7 +134,7 @@ func (m model) apply(w world, i int) world {
 		w.alarms |= n.subject
 	case n.request == actVote:
 		w.alarms &^= n.subject
-	case n.request == actCancel:
+	case n.request == actUnblock:
 		w.alarms &^= n.subject
 		next = actClose
 	case n.request == actClose && w.alarms == 0:
@@ -177,8 +177,8 @@ func (m model) violation(w world) string {
 			return "the nodes disagree"
 		case moved && n.stage != stageVoted:
 			return "a node has moved without a copy"
-		case moved && w.back && w.revision != 1:
-			return "the export lacks a write"
+		case n.outcome == runsEtcd && w.revision != 1:
+			return "etcd lacks a write"
 		}
 	}
 	return ""

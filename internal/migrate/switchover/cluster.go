@@ -135,7 +135,7 @@ func (c cluster) fenceEtcd(ctx context.Context) error {
 		if len(status.Errors) < len(c.Members) {
 			return cmp.Or(raiseErr, fmt.Errorf("only %d of %d have", len(status.Errors), len(c.Members)))
 		}
-		c.CopyRevision = status.Header.Revision
+		c.CopyRevision, c.leads = status.Header.Revision, status.Leader == status.Header.MemberId
 		return s.flush(ctx)
 	})
 }
@@ -154,6 +154,16 @@ func (c cluster) stopEtcd(ctx context.Context) error {
 	return c.retireOld()
 }
 
+// awaitFollowers lets etcd's leader stop last. It would spend 7 s on handing over to a member that is stopping.
+func (c cluster) awaitFollowers(ctx context.Context) {
+	for end := time.Now().Add(requestTimeout); c.leads && time.Now().Before(end); time.Sleep(pollInterval) {
+		peers, _ := c.probePeers(ctx) // this only saves time
+		if !slices.Contains(slices.Delete(peers, c.Self, c.Self+1), runsEtcd) {
+			return
+		}
+	}
+}
+
 // agree records the outcome. It gives up the move if failure is set or a wait is too long, and returns that reason.
 func (c cluster) agree(ctx context.Context, failure error, patience time.Duration) (reason, _ error) {
 	lasting := context.WithoutCancel(ctx)
@@ -167,10 +177,15 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 		v, err := c.observe(lasting)
 		waited := time.Since(began)
 		missing := fmt.Errorf("the migration has not advanced on %s", strings.Join(c.awaited(v), ", "))
-		if waited > c.Timeout || waited > patience && slices.Contains(v.peers, runsEtcd) {
+		if i := slices.Index(v.peers, runsEtcd); i >= 0 && waited > patience {
+			failure = cmp.Or(failure, fmt.Errorf("%s has returned to etcd, or has not left it", c.Members[i].Name))
+		}
+		if waited > c.Timeout {
 			failure = cmp.Or(failure, missing)
 		}
-		failure = cmp.Or(failure, ctx.Err())
+		if ctx.Err() != nil {
+			failure = cmp.Or(failure, errors.New("interrupted"))
+		}
 		next := c.decide(v, failure != nil)
 		if next == actUseEtcd || next == actUseKeelson {
 			c.OnKeelson = next == actUseKeelson
@@ -201,7 +216,7 @@ func (c cluster) act(ctx context.Context, next action, v view) error {
 			return s.clear(ctx, c.fence(c.Self))
 		case next == actSeal:
 			return s.raise(ctx, c.seal(v.revision))
-		case next == actCancel:
+		case next == actUnblock:
 			if err := s.clear(ctx, v.alarms...); err != nil {
 				return err
 			}

@@ -134,13 +134,10 @@ func (c cluster) startNode(ctx context.Context) error {
 // will replay the end of its log, which has writes that it refused.
 func (c cluster) exportCopy(ctx context.Context) error {
 	file := c.exportFile()
-	if err := c.exec(ctx, []string{"keelson", "export", "--force", "--from=" + c.socket(), "--to=" + file}); err != nil {
+	if err := c.exec(ctx, []string{"keelson", "snapshot", "save", "--force", "--endpoints=" + c.socket(), file}); err != nil {
 		return err
 	}
 	if err := copyIdentity(c.retiredDatabase(), file, "alarm"); err != nil {
-		return err
-	}
-	if err := c.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", c.socket(), file}); err != nil {
 		return err
 	}
 	state, err := etcdState(ctx, file)
@@ -152,6 +149,7 @@ func (c cluster) exportCopy(ctx context.Context) error {
 	return c.reach(stageCopied)
 }
 
+// etcdState also checks the structure of the file.
 func etcdState(ctx context.Context, file string) (snapshot.State, error) {
 	db, err := etcdfile.Open(ctx, file, etcdfile.OpenOptions{})
 	if err != nil {

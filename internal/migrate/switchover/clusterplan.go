@@ -138,11 +138,8 @@ func (c cluster) checkStored(ctx context.Context) error {
 	if c.Stage == stageDecided && c.OnKeelson && !c.Back && !c.toKeelson { // the way back is open even if the API does not start
 		c.Unfinished = false
 	}
-	switch {
-	case c.isContradicted(ctx):
-		return ErrByHand.Errorf("this node's datastore was changed by hand after the migration was interrupted")
-	case c.Unfinished || c.toKeelson:
-		return nil
+	if err := c.checkUntouched(ctx); err != nil || c.Unfinished || c.toKeelson {
+		return err
 	}
 	c.Back, c.Unserved = true, false
 	members, _, err := c.healthyMembers(ctx)
@@ -161,12 +158,19 @@ func (c cluster) checkStored(ctx context.Context) error {
 	return cmp.Or(c.checkPeers(ctx, runsKeelson), c.distribution().checkBack(ctx), durable.CheckRoom(c.Old, 2*c.Bytes, 0))
 }
 
-// isContradicted reports whether the machine may have served a datastore that the journal takes for stopped.
-func (c cluster) isContradicted(ctx context.Context) bool {
+// checkUntouched fails if the machine may have served a datastore that the journal takes for stopped.
+func (c cluster) checkUntouched(ctx context.Context) error {
 	if !c.retired() && (c.OnKeelson || c.Stage == stageCopied || c.Stage == stageVoted) {
-		return true
+		return ErrByHand.Errorf("%s was changed after the migration was interrupted", c.oldFiles()[0])
 	}
-	return !c.OnKeelson && c.distribution().checkUnswitched(ctx) != nil
+	if c.OnKeelson {
+		return nil
+	}
+	err := c.distribution().checkUnswitched(ctx)
+	if errors.Is(err, ErrSwitched) {
+		return ErrByHand.Errorf("%s, although the nodes have not agreed on that", err.Error())
+	}
+	return err
 }
 
 // isAbandoned reports whether keelson's data is the node that the last migration has left behind.

@@ -116,6 +116,9 @@ func (k kubeadm) stop(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
+	if k.Cluster != nil && !k.OnKeelson {
+		k.cluster().awaitFollowers(ctx)
+	}
 	if err := rename(k.Root+etcdManifest, k.Root+stoppedEtcd); err != nil {
 		return err
 	}

@@ -1,0 +1,244 @@
+package controlplanes
+
+import (
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+var (
+	mebibytes = flag.Int("mib", 1, "the size of the data in TestPause")
+	hold      = flag.Duration("hold", 0, "how long TestByHand keeps the nodes running")
+)
+
+const status = "keelson status"
+
+var moveTo = map[string]string{"keelson": "keelson migrate --yes", "etcd": "keelson migrate --yes --back"}
+
+// says runs a command, whose output must match as in testaid.Shows.
+func (n *node) says(command string, want ...string) {
+	n.t.Helper()
+	out, _ := n.try(command)
+	if !testaid.Shows(n.t, out, want...) {
+		n.t.Errorf("%s: %s: want %q in\n%s", n.name, command, want, out)
+	} else if strings.Contains(command, "--yes") {
+		n.t.Logf("%s: %s\n%s", n.name, command, out[max(0, strings.Index(out, "   0 s  ")):])
+	}
+}
+
+// together runs a command on several nodes at once.
+func together(nodes []*node, command string, want ...string) {
+	nodes[0].t.Helper()
+	var all sync.WaitGroup
+	for _, n := range nodes {
+		all.Go(func() { n.says(command, want...) })
+	}
+	all.Wait()
+	if nodes[0].t.Failed() {
+		nodes[0].t.FailNow()
+	}
+}
+
+func (l *load) move(to string) {
+	l.t.Helper()
+	together(l.nodes, moveTo[to], "The cluster runs on "+to+" after")
+	l.check(to)
+}
+
+// awaitHealth waits until keelson status finds no problem on any node.
+func (r *rig) awaitHealth() {
+	var out string
+	defer func() { r.t.Log(out) }()
+	for _, n := range r.nodes {
+		harness.Eventually(r.t, n.name+" is healthy", func() bool {
+			var err error
+			out, err = n.try(status)
+			return err == nil && strings.Contains(out, " s behind")
+		})
+	}
+}
+
+// TestMove follows the manual: to keelson, back, and to keelson again.
+func TestMove(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	onLayouts(t, func(t *testing.T, r *rig) {
+		const section = "Several control plane nodes"
+		page := docspage.Open(t, "docs/migration.md", section)
+		moveTo["keelson"] = page.Take(t, section, "keelson migrate") + " --yes"
+		l, first := r.startLoad(), r.nodes[0]
+		first.says("keelson migrate --dry-run", "cp1, cp2, cp3", "Nothing was changed")
+		settings := first.run("cat /etc/keelson/*")
+		l.move("keelson")
+		r.awaitHealth()
+		first.says(moveTo["keelson"], "already runs on keelson")
+		l.move("etcd")
+		if now := first.run("cat /etc/keelson/*"); now != settings {
+			t.Errorf("the way back leaves the settings\n%s", now)
+		}
+		l.move("keelson")
+		r.awaitHealth()
+		first.says(status, "can lose 1 node", "kept for 24 h", "~another store")
+	})
+}
+
+// TestAfterwards upgrades a migrated cluster, and replaces a node.
+func TestAfterwards(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	onLayouts(t, func(t *testing.T, r *rig) {
+		l, first := r.startLoad(), r.nodes[0]
+		l.move("keelson")
+		if !r.k3s {
+			first.upgrade()
+		}
+		r.replaceLast()
+		l.check("keelson")
+		r.awaitHealth()
+		first.says(moveTo["etcd"], "members have changed", "Nothing was changed")
+	})
+}
+
+func (r *rig) reboot() {
+	for _, n := range r.nodes {
+		n.kill()
+	}
+	for _, n := range r.nodes {
+		n.boot()
+	}
+}
+
+// upgrade checks the manifests that kubeadm upgrade writes. Only its dry run works without a kubelet.
+func (n *node) upgrade() {
+	n.run(`kubeadm init phase kubelet-start --config=/etc/kubeadm.yaml
+		kubeadm init phase upload-config kubelet --config=/etc/kubeadm.yaml
+		kubeadm init phase bootstrap-token --config=/etc/kubeadm.yaml
+		kubectl -n kube-system create serviceaccount default
+		kubectl -n kube-system run kube-apiserver-cp1 --image=none --labels=component=kube-apiserver,tier=control-plane \
+			--annotations=kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint=10.0.0.1:6443 --overrides='{"spec":{"nodeName":"cp1"}}'`)
+	n.says("kubeadm upgrade node phase control-plane --dry-run", "--etcd-servers=unix:///run/keelson/keelson.sock", "path: /run/keelson", "~etcd.yaml")
+}
+
+// replaceLast follows the manual after cp3 is lost.
+func (r *rig) replaceLast() {
+	const section = "Add or replace a node"
+	t, first := r.t, r.nodes[0]
+	page := docspage.Open(t, "docs/migration.md", section)
+	r.nodes[2].kill()
+	remove := page.Take(t, section, "keelson member remove")
+	harness.Eventually(t, "the others have a leader", func() bool {
+		_, err := first.try("kubectl delete --ignore-not-found node cp3")
+		return err == nil
+	})
+	first.run("echo y | " + remove)
+	n := r.newNode(4)
+	r.nodes[2] = n
+	n.copyFromFirst("etc/keelson")
+	for _, program := range []string{"sed", "chown", "systemctl", "touch"} {
+		n.run(page.Take(t, section, program))
+	}
+	n.register()
+	if r.k3s {
+		n.copyFromFirst(k3sDropIn[1:])
+		n.install()
+		return
+	}
+	key := strings.TrimSpace(first.run("kubeadm init phase upload-certs --upload-certs --config=<(kubectl -n kube-system get cm kubeadm-config " +
+		"-o jsonpath={.data.ClusterConfiguration}) | tail -n 1"))
+	// Discovery by token would need a controller manager, and the later phases a kubelet.
+	n.run("kubeadm join phase control-plane-prepare all --control-plane --certificate-key=" + key + " --discovery-file=" + first.root + "/etc/kubernetes/admin.conf")
+}
+
+// TestRefusals checks that nothing stops unless every node is ready, and that a keelson that cannot start does no harm.
+func TestRefusals(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	onLayouts(t, func(t *testing.T, r *rig) {
+		const unchanged, config = "Nothing was changed", " /etc/keelson/keelson.yaml"
+		l, migrate, last := r.startLoad(), moveTo["keelson"], r.nodes[2]
+		for _, tt := range []struct{ cause, fix, want string }{
+			{"echo 'quota-backend-bytes: 1000' >>" + config, "sed -i '$d'" + config, "quota-backend-bytes: 1GiB"},
+			{"echo 'lazy-sync: 1m' >>" + config, "sed -i '$d'" + config, "lazy-sync"},
+			{"mount -t tmpfs -o size=64k none /var/lib/keelson", "umount /var/lib/keelson", "free"},
+			{"touch /etc/keelson/token", "mv /etc/keelson/token /var", "move it away"},
+			{"kubectl label node cp1 node-role.kubernetes.io/control-plane-", "kubectl label node cp1 node-role.kubernetes.io/control-plane=", "3 members"},
+		} {
+			last.run(tt.cause)
+			last.says(migrate+" --timeout=1s", tt.want, unchanged)
+			last.run(tt.fix)
+		}
+		together(r.nodes[:2], migrate+" --timeout=5s", "not running on cp3", unchanged)
+		last.kill()
+		harness.Eventually(t, "the missing node is named", func() bool {
+			out, _ := r.nodes[0].try(migrate + " --timeout=1s")
+			return strings.Contains(out, "cannot reach etcd on cp3")
+		})
+		last.boot()
+		l.check("etcd")
+
+		for _, broken := range [][]*node{r.nodes, {last}} { // in the second round, the others begin the shared backup
+			together(broken, "touch /etc/keelson-is-broken")
+			together(r.nodes, migrate+" --timeout="+patience.String(), "This node runs on etcd")
+			together(broken, "rm /etc/keelson-is-broken")
+			l.check("etcd")
+		}
+		l.move("keelson")
+		r.awaitHealth()
+	})
+}
+
+// TestPause logs how long neither datastore accepts writes, and how long no API server does.
+func TestPause(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	onLayouts(t, func(t *testing.T, r *rig) {
+		const size, writers = 4 << 10, 32
+		c := r.nodes[0].client("etcd")
+		var filling sync.WaitGroup
+		for w := range writers {
+			filling.Go(func() {
+				value := make([]byte, size)
+				for i := range *mebibytes << 20 / size / writers {
+					_, _ = rand.Read(value)
+					if _, err := c.Put(t.Context(), fmt.Sprint("/fill/", w, "/", i), string(value)); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		filling.Wait()
+		testaid.Must(t, c.Close())
+		l := r.startLoad()
+		l.move("keelson")
+		l.move("etcd")
+	})
+}
+
+// TestByHand keeps the nodes running under load for a person, and then checks the writes.
+func TestByHand(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	if *hold == 0 {
+		t.Skip("needs -hold")
+	}
+	onLayouts(t, func(t *testing.T, r *rig) {
+		l := r.startLoad()
+		t.Logf("In %s: cp1/enter COMMAND runs on a node; touch cp1/off powers it off, and rm cp1/off on; touch done checks the writes and exits.", r.dir)
+		for end := time.Now().Add(*hold); time.Now().Before(end) && os.Remove(r.dir+"/done") != nil; time.Sleep(poll) {
+			for _, n := range r.nodes {
+				if exists(n.root + "/off") {
+					n.kill()
+				} else if n.init == nil {
+					n.boot()
+				}
+			}
+		}
+		l.check(r.nodes[0].stores())
+	})
+}
