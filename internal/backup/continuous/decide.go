@@ -16,6 +16,7 @@ type observation struct {
 	restored bool // the data comes from this backup, and a restore or a repair has raised its revision
 	chosen   bool // the operator has discarded the data of the timeline for this data
 	imported bool // the data has come back from another datastore, with all its writes
+	migrated bool // likewise, as a new cluster that succeeds the timeline's data
 	written  bool // the data has writes
 	shared   bool // other servers have the same log
 	gap      bool // the batches that would be shipped next are compacted
@@ -59,7 +60,7 @@ func decide(o observation) (action, string) {
 		return begin, reasonFirst
 	case continues, o.sameData && o.log == logUnknown && !o.lostBefore:
 		return begin, reasonGap
-	case o.sameData && o.imported:
+	case o.sameData && o.imported, o.migrated:
 		return begin, reasonImported
 	case o.sameData && o.written:
 		return begin, reasonDiverged

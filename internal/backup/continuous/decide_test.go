@@ -25,6 +25,7 @@ func TestDecide(t *testing.T) {
 		"another's backup is damaged":     {o{log: logDiffers, damaged: true}, contest, reasonDiverged},
 		"backup of an empty store":        {o{log: logDiffers, empty: true}, begin, reasonFirst},
 		"migrated again":                  {o{log: logDiffers, sameData: true, written: true, imported: true}, begin, reasonImported},
+		"a cluster migrated again":        {o{log: logDiffers, written: true, migrated: true}, begin, reasonImported},
 		"old copy of the data":            {o{log: logDiffers, sameData: true, written: true}, begin, reasonDiverged},
 		"emptied under the same name":     {o{log: logDiffers, sameData: true}, contest, reasonDiverged},
 		"other data":                      {o{log: logUnknown, written: true}, contest, reasonDiverged},

@@ -185,6 +185,14 @@ func RestoredName(origin string) string {
 	return halfName(origin) + halfName(rand.Text())
 }
 
+// MigratedName is RestoredName for a cluster that has come back from another datastore, with all writes of origin.
+func MigratedName(origin string) string {
+	if origin == "" {
+		return ""
+	}
+	return halfName(origin) + halfName("migrated")
+}
+
 // ResetName returns a name for data that starts over on purpose.
 func ResetName() string { return RestoredName(string(Reset)) }
 

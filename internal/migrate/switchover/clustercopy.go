@@ -56,7 +56,7 @@ func (c cluster) importCopy(ctx context.Context) error {
 		src.alarms = append(src.alarms, snapshot.Alarm{Member: uint64(c.fence(i)), Alarm: int32(pb.AlarmType_CORRUPT)})
 		nodes = append(nodes, node.Name+"="+node.PeerURL)
 	}
-	config := driver.Config{Name: c.Members[c.Self].Name, ImportName: lineage.RestoredName(strings.TrimSpace(c.StoreID))}
+	config := driver.Config{Name: c.Members[c.Self].Name, ImportName: lineage.MigratedName(strings.TrimSpace(c.StoreID))}
 	config.Cluster = driver.ClusterConfig{InitialCluster: strings.Join(nodes, ","), InitialClusterToken: c.ID}
 	if c.IsBlank(ctx) {
 		config.ImportName = lineage.ResetName()
