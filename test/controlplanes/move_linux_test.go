@@ -51,7 +51,7 @@ func together(nodes []*node, command string, want ...string) {
 
 func (l *load) move(to string) {
 	l.t.Helper()
-	together(l.nodes, moveTo[to], "The cluster runs on "+to+" after")
+	together(l.nodes, moveTo[to], "The cluster runs on "+to+" after", "~cannot check")
 	l.check(to)
 }
 
@@ -82,6 +82,7 @@ func TestMove(t *testing.T) {
 		r.awaitHealth()
 		first.says(moveTo["keelson"], "already runs on keelson")
 		l.move("etcd")
+		first.checkNewEtcdMember()
 		if now := first.run("cat /etc/keelson/*"); now != settings {
 			t.Errorf("the way back leaves the settings\n%s", now)
 		}
@@ -89,6 +90,27 @@ func TestMove(t *testing.T) {
 		r.awaitHealth()
 		first.says(status, "can lose 1 node", "kept for 24 h", "~another store")
 	})
+}
+
+// checkNewEtcdMember checks that a member which joins after the way back gets the writes that keelson has accepted.
+func (n *node) checkNewEtcdMember() {
+	const count = " get --consistency=s --prefix --keys-only /load/keelson | grep -c /"
+	harness.Eventually(n.t, "etcd accepts a member", func() bool {
+		_, err := n.try(etcdctl + " member add new --learner --peer-urls=https://10.0.0.1:2390 >/run/added")
+		return err == nil
+	})
+	n.run(`(set -a; . <(grep ^ETCD /run/added); cd ` + pki + `etcd
+		exec etcd --data-dir=/var/tmp/new --listen-peer-urls=https://10.0.0.1:2390 --{listen,advertise}-client-urls=http://127.0.0.1:2389 \
+			--peer-cert-file=peer.crt --peer-key-file=peer.key --peer-trusted-ca-file=ca.crt) >/var/log/new 2>&1 &`)
+	n.run(etcdctl + " put joined yes")
+	harness.Eventually(n.t, "the new member has caught up", func() bool {
+		_, err := n.try("etcdctl --endpoints=127.0.0.1:2389 get --consistency=s joined | grep yes")
+		return err == nil
+	})
+	if got, _ := n.try("etcdctl --endpoints=127.0.0.1:2389" + count); got != n.run(etcdctl+count) {
+		n.t.Fatalf("the new member has only this many of keelson's writes: %s", got)
+	}
+	n.run(etcdctl + " member remove $(read -r _ id _ </run/added; echo $id)")
 }
 
 // TestAfterwards upgrades a migrated cluster, and replaces a node.

@@ -41,8 +41,9 @@ func TestMigrate(t *testing.T) {
 		advice=$(keelson migrate --back --yes 2>&1 | grep 'kubeadm certs renew')
 		eval "$advice"`)
 
-	written = append(written, v.duringWrites(10*time.Second, func() { v.run("keelson migrate --back --yes") })...)
+	written = append(written, v.duringWrites(10*time.Second, func() { v.run("set -o pipefail; keelson migrate --back --yes 2>&1 | tee /root/back.log") })...)
 	v.run("! systemctl is-active keelson")
+	v.run("! grep 'cannot check' /root/back.log")
 	v.serves(written)
 	v.scale(3)
 	if now := v.kubectl(containers); container == "" || !strings.Contains(now, container) {

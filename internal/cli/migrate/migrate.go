@@ -95,6 +95,10 @@ func run(cmd *cobra.Command, o options) error {
 	if p.Kept != "" {
 		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.", p.Kept)
 	}
+	if p.LogErr != nil {
+		cli.Warnf(cmd, "cannot check etcd's log (%v); a new member would miss keelson's writes until etcd's Raft index has passed %d",
+			p.LogErr, switchover.TruncatedLogIndex)
+	}
 	if err != nil {
 		return explain(p, err)
 	}

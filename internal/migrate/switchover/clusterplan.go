@@ -30,6 +30,7 @@ func (c cluster) inspectMembers(ctx context.Context) (err error) {
 	if !c.Etcd {
 		return ErrSeveral.Errorf("the cluster has several control plane nodes, but no etcd on this one")
 	}
+	c.TLS = c.distribution().localEtcd()
 	if c.Members, c.Self, err = c.healthyMembers(ctx); err != nil {
 		return err
 	}

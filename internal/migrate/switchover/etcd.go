@@ -10,6 +10,7 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -103,4 +104,31 @@ func copyIdentity(member, file string, buckets ...string) error {
 			return err
 		})
 	}), db.Close())
+}
+
+// TruncatedLogIndex is the Raft index by which etcd has dropped the start of its log, with the settings of kubeadm and k3s.
+const TruncatedLogIndex = 10_100
+
+// truncateLog advances the log of a young etcd with requests that change nothing. The log lacks keelson's writes, and
+// as long as it is whole, a new member replays it instead of copying the database.
+func (p *Plan) truncateLog(ctx context.Context) (err error) {
+	const batch = 500
+	etcd := p.distribution().localEtcd()
+	for index := uint64(0); index < TruncatedLogIndex && err == nil; {
+		err = p.connect(ctx, &etcd, func(ctx context.Context, s store) error {
+			var requests errgroup.Group
+			for range batch {
+				requests.Go(func() error {
+					_, err := s.AlarmList(ctx)
+					return err
+				})
+			}
+			status, err := s.Status(ctx, etcd.Endpoint)
+			if err == nil {
+				index = status.RaftIndex
+			}
+			return cmp.Or(requests.Wait(), err)
+		})
+	}
+	return err
 }

@@ -156,3 +156,8 @@ func (k k0s) setStorage() error {
 	}
 	return rewrite(k.Root+k.K0s, text)
 }
+
+func (k0s) localEtcd() etcdTLS {
+	const pki = k0sData + "/pki/"
+	return etcdTLS{Endpoint: etcdEndpoint, CA: pki + "etcd/ca.crt", Cert: pki + "apiserver-etcd-client.crt", Key: pki + "apiserver-etcd-client.key"}
+}

@@ -65,12 +65,6 @@ func (k k3s) inspect(ctx context.Context) error {
 	if err := k.checkSettings(ctx); err != nil || !k.Etcd {
 		return err
 	}
-	if k.Cluster != nil {
-		k.Cluster.TLS = etcdTLS{
-			Endpoint: "https://127.0.0.1:2379", CA: k3sEtcdTLS + "server-ca.crt", Cert: k3sEtcdTLS + "client.crt", Key: k3sEtcdTLS + "client.key",
-			PeerCA: k3sEtcdTLS + "peer-ca.crt", Secret: k3sEtcdTLS + "peer-ca.key",
-		}
-	}
 	settings, err := k.settings(ctx)
 	k.Notes = append(k.Notes, k3sSnapshotNote(settings))
 	return err
@@ -159,4 +153,11 @@ func (k k3s) removeFinalizers(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+func (k3s) localEtcd() etcdTLS {
+	return etcdTLS{
+		Endpoint: etcdEndpoint, CA: k3sEtcdTLS + "server-ca.crt", Cert: k3sEtcdTLS + "client.crt", Key: k3sEtcdTLS + "client.key",
+		PeerCA: k3sEtcdTLS + "peer-ca.crt", Secret: k3sEtcdTLS + "peer-ca.key",
+	}
 }

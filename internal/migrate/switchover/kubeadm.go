@@ -68,24 +68,26 @@ func (k kubeadm) inspect(ctx context.Context) error {
 	}
 	k.Etcd, k.Old = true, k.Root+dir
 	if k.Cluster != nil {
-		k.inspectNode(parse(string(api)), parse(string(etcd)))
+		flags := k.podFlags(apiManifest, "kube-apiserver")
+		k.Cluster.APIServer = "https://" + net.JoinHostPort(flags["advertise-address"], cmp.Or(flags["secure-port"], "6443"))
 	}
 	k.EtcdYAML, err = format(at(config, "etcd"))
 	return err
 }
 
-func (k kubeadm) inspectNode(apiPod, etcdPod *yaml.Node) {
-	api, etcd := podFlags(apiPod, "kube-apiserver"), podFlags(etcdPod, "etcd")
-	k.Cluster.APIServer = "https://" + net.JoinHostPort(api["advertise-address"], cmp.Or(api["secure-port"], "6443"))
-	k.Cluster.TLS = etcdTLS{
+func (k kubeadm) localEtcd() etcdTLS {
+	api, etcd := k.podFlags(apiManifest, "kube-apiserver"), k.podFlags(etcdManifest, "etcd")
+	return etcdTLS{
 		Endpoint: api["etcd-servers"], CA: api["etcd-cafile"], Cert: api["etcd-certfile"], Key: api["etcd-keyfile"],
 		PeerCA: etcd["peer-trusted-ca-file"], Secret: api["service-account-signing-key-file"],
 	}
 }
 
-func podFlags(pod *yaml.Node, container string) map[string]string {
+// podFlags is empty if the manifest cannot be read.
+func (k kubeadm) podFlags(manifest, container string) map[string]string {
+	text, _ := os.ReadFile(k.Root + manifest)
 	flags := map[string]string{}
-	for _, arg := range at(pod, "spec", "containers", container, "command").Content {
+	for _, arg := range at(parse(string(text)), "spec", "containers", container, "command").Content {
 		name, value, _ := strings.Cut(strings.TrimPrefix(arg.Value, "--"), "=")
 		flags[name] = value
 	}

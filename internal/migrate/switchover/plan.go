@@ -43,6 +43,7 @@ type Plan struct {
 	journal
 	Bytes     int64    // the size of the current data
 	Kept      string   // a copy of the data that Run has replaced in keelson, if any
+	LogErr    error    // why Run could not make etcd safe for new members; see truncateLog
 	Notes     []string // consequences that the operator should know beforehand
 	toKeelson bool
 	detached  bool // keelson has the data, but the API is set up for the old datastore

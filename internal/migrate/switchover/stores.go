@@ -34,6 +34,8 @@ const (
 	pollInterval   = 100 * time.Millisecond
 )
 
+const etcdEndpoint = "https://127.0.0.1:2379"
+
 // etcdTLS says how to reach etcd.
 type etcdTLS struct {
 	Endpoint, CA, Cert, Key string // of the local member
@@ -44,13 +46,20 @@ type etcdTLS struct {
 // store is a connection to this node's etcd or keelson.
 type store struct{ *clientv3.Client }
 
-// withStore connects for each use, because k3s may renew its certificates when it starts.
-func (c cluster) withStore(ctx context.Context, keelson bool, use func(context.Context, store) error) (err error) {
+func (c cluster) withStore(ctx context.Context, keelson bool, use func(context.Context, store) error) error {
+	if keelson {
+		return c.connect(ctx, nil, use)
+	}
+	return c.connect(ctx, &c.TLS, use)
+}
+
+// connect connects to etcd, or with nil, to keelson. It does so for each use, because k3s may renew its certificates when it starts.
+func (m *Machine) connect(ctx context.Context, etcd *etcdTLS, use func(context.Context, store) error) (err error) {
 	redial := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}, MinConnectTimeout: requestTimeout}
-	config := clientv3.Config{Endpoints: []string{c.socket()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithConnectParams(redial)}}
-	if !keelson {
-		config.Endpoints = []string{c.TLS.Endpoint}
-		config.TLS, err = listen.ClientConfig(listen.TLSFiles{TrustedCAFile: c.Root + c.TLS.CA, CertFile: c.Root + c.TLS.Cert, KeyFile: c.Root + c.TLS.Key})
+	config := clientv3.Config{Endpoints: []string{m.socket()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithConnectParams(redial)}}
+	if etcd != nil {
+		config.Endpoints = []string{etcd.Endpoint}
+		config.TLS, err = listen.ClientConfig(listen.TLSFiles{TrustedCAFile: m.Root + etcd.CA, CertFile: m.Root + etcd.Cert, KeyFile: m.Root + etcd.Key})
 		if err != nil {
 			return err
 		}
@@ -65,7 +74,7 @@ func (c cluster) withStore(ctx context.Context, keelson bool, use func(context.C
 	return use(ctx, store{client})
 }
 
-func (c cluster) socket() string { return strings.Replace(endpoint, socketDir, c.Root+socketDir, 1) }
+func (m *Machine) socket() string { return strings.Replace(endpoint, socketDir, m.Root+socketDir, 1) }
 
 // awaitStore repeats try on the datastore that the journal names.
 func (c cluster) awaitStore(ctx context.Context, limit time.Duration, what string, try func(context.Context, store) error) error {

@@ -63,6 +63,8 @@ type distribution interface {
 	describe(toKeelson bool) description
 	// inspect describes the old datastore in the journal, or returns ErrLayout.
 	inspect(ctx context.Context) error
+	// localEtcd says how to reach this node's etcd member while the API runs on it.
+	localEtcd() etcdTLS
 	// isDetached reports whether the API is set up for the old datastore, although keelson has the data.
 	isDetached() bool
 	// checkBack fails if the API could not start on the old datastore, which may have been unused for years.
@@ -120,9 +122,18 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 // Run carries out the plan, and announces each step. If a step fails or ctx is canceled, it rolls
 // back. Its error is ErrRolledBack or ErrUnfinished, unless nothing was changed.
 func (p *Plan) Run(ctx context.Context, announce func(string)) error {
+	run := p.runAlone
 	if p.Cluster != nil {
-		return p.cluster().run(ctx, announce)
+		run = p.cluster().run
 	}
+	err := run(ctx, announce)
+	if p.Etcd && !p.OnKeelson && !p.Unfinished && p.Abandoned > 0 {
+		p.LogErr = p.truncateLog(context.WithoutCancel(ctx))
+	}
+	return err
+}
+
+func (p *Plan) runAlone(ctx context.Context, announce func(string)) error {
 	err := p.move(ctx, p.toKeelson, announce)
 	if err == nil {
 		return nil
