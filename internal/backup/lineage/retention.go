@@ -53,17 +53,18 @@ func (c Catalog) Leftovers(r Record) []string {
 	})
 }
 
-// keptRecords is how many of a store's records stay in any case. They name the origins of recent timelines.
+// keptRecords is how many of a store's records stay in any case, and how many of its series keep theirs. They name the origins of recent timelines.
 const keptRecords = 8
 
 // obsolete returns the records of own's writer and of its past that nothing needs.
 func (c Catalog) obsolete(own Record) Records {
 	past := c.past(own)
 	all := c.filter(func(r Record) bool { return own.Writer.Is(r.Writer) || slices.Contains(past, r.Series) })
+	recent := append([]string{own.Series}, past[:min(len(past), keptRecords-1)]...) // a cluster has several records for each
 	return all[:max(len(all)-keptRecords, 0)].filter(func(r Record) bool {
 		outdated := all.last(func(o Record) bool { return o.Series == r.Series && o.Writer.Is(r.Writer) }).Seq > r.Seq
 		onlyLink := c.Of(r.Parent).Exists() && !c.wroteAny(r.Parent, r.Writer.Is) // the parent would pass for a site again
-		return outdated || !onlyLink && len(c.snapshots[r.Series])+len(c.snapshots[r.Parent]) == 0
+		return outdated || !onlyLink && !slices.Contains(recent, r.Series) && len(c.snapshots[r.Series])+len(c.snapshots[r.Parent]) == 0
 	})
 }
 

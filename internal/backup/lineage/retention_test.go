@@ -82,6 +82,20 @@ func TestObsolete(t *testing.T) {
 	}
 }
 
+// Without its record, a timeline would pass for another store's.
+func TestRecordsOfCluster(t *testing.T) {
+	s, data := new(story), dataA
+	for range keptRecords {
+		data = RestoredName(data)
+		for _, node := range []Writer{siteA, siteB, siteC} {
+			s.starts(Store{Writer: node, Data: data, Member: true})
+		}
+	}
+	if gone := s.catalog().obsolete(s.records.Own(siteA)); len(gone) > 0 {
+		t.Errorf("%d records of the last series are obsolete", len(gone))
+	}
+}
+
 func TestRetired(t *testing.T) {
 	for name, c := range map[string]struct {
 		story *story

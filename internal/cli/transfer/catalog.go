@@ -153,7 +153,8 @@ func OtherStore(ctx context.Context, id string) (string, error) {
 		_, ships := c.TimelineOf(r)
 		// After a reset, other snapshots raise no alarm, but a continuous backup takes only one store.
 		harmless := own.Began == lineage.Reset && (store.Series == own.Series || !ships)
-		if r.Exists() && store.Data != id && !harmless {
+		superseded := !ships && len(c.Snapshots(r.Series)) == 0 // only an earlier timeline is left
+		if r.Exists() && store.Data != id && !harmless && !superseded {
 			return fmt.Sprintf("the backups of another store, %s (origin: %s)", r.Series, r.Origin()), nil
 		}
 	}
