@@ -93,7 +93,9 @@ func TestMove(t *testing.T) {
 }
 
 // checkNewEtcdMember checks that a member which joins after the way back gets the writes that keelson has accepted.
+// Only etcd 3.5 (see -etcd) depends on the Raft index for that.
 func (n *node) checkNewEtcdMember() {
+	n.run(etcdctl + ` endpoint status -w fields | grep -E '"RaftIndex" : [0-9]{5}'`)
 	const count = " get --consistency=s --prefix --keys-only /load/keelson | grep -c /"
 	harness.Eventually(n.t, "etcd accepts a member", func() bool {
 		_, err := n.try(etcdctl + " member add new --learner --peer-urls=https://10.0.0.1:2390 >/run/added")

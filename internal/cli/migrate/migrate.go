@@ -96,7 +96,7 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.", p.Kept)
 	}
 	if p.LogErr != nil {
-		cli.Warnf(cmd, "cannot check etcd's log (%v); a new member would miss keelson's writes until etcd's Raft index has passed %d",
+		cli.Warnf(cmd, "cannot check etcd's log (%v); a new member of etcd 3.5 would miss keelson's writes until the Raft index has passed %d",
 			p.LogErr, switchover.TruncatedLogIndex)
 	}
 	if err != nil {

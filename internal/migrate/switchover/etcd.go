@@ -106,7 +106,7 @@ func copyIdentity(member, file string, buckets ...string) error {
 	}), db.Close())
 }
 
-// TruncatedLogIndex is the Raft index by which etcd has dropped the start of its log, with the settings of kubeadm and k3s.
+// TruncatedLogIndex is the Raft index by which etcd 3.5 has dropped the start of its log, with the settings of kubeadm and k3s.
 const TruncatedLogIndex = 10_100
 
 // truncateLog advances the log of a young etcd with requests that change nothing. The log lacks keelson's writes, and
