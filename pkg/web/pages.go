@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -20,14 +19,13 @@ import (
 //go:embed assets
 var assets embed.FS
 
-// templates are parsed on first use, since a server never needs them.
-var templates = sync.OnceValue(func() *template.Template {
-	return template.Must(template.New("").Funcs(template.FuncMap{
+func parseTemplates(clocks template.FuncMap) *template.Template {
+	return template.Must(template.New("").Funcs(clocks).Funcs(template.FuncMap{
 		"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
-		"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText, "clock": clock, "clockAfter": clockAfter,
+		"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText,
 		"compacted": func(c Change) bool { return c.compacted },
 	}).ParseFS(assets, "assets/*.html"))
-})
+}
 
 // Handler serves the page.
 func (p *Page) Handler() http.Handler {
@@ -60,6 +58,7 @@ type view struct {
 	Origin       string // what the place is, unless it is live
 	Lost         string // why changes do not come
 	Notice       string
+	Zone         string // the cookie that the times follow
 	Revision     int64
 	Watched      string // the key whose changes change the page; empty if it is any
 	Query        query
@@ -67,7 +66,7 @@ type view struct {
 	Data         any
 }
 
-func (p *Page) render(w http.ResponseWriter, code int, v view) {
+func (p *Page) render(w http.ResponseWriter, r *http.Request, code int, v view) {
 	v.Place, v.Live, v.Origin = p.opt.Name, p.opt.Live, cmp.Or(p.opt.Origin, "a copy of the data")
 	if lost := p.watchErr.Load(); lost != nil {
 		v.Lost = *lost
@@ -78,8 +77,10 @@ func (p *Page) render(w http.ResponseWriter, code int, v view) {
 	if v.Revision == 0 {
 		v.Revision = p.index.Load().revisionOf("")
 	}
+	zone := zoneOf(r)
+	v.Zone = zone.cookie
 	var b bytes.Buffer // a half page would look whole
-	if err := templates().ExecuteTemplate(&b, "layout.html", v); err != nil {
+	if err := zone.templates.ExecuteTemplate(&b, "layout.html", v); err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
@@ -95,11 +96,13 @@ const (
 )
 
 type overview struct {
+	Revision              int64
 	Objects               int
 	Bytes                 int64
 	Resources, Namespaces []usageRow
 	MoreResources         int
 	MoreNamespaces        int
+	Latest                *timelineView // nil without a History
 	Changes, Deletions    []Change
 	Nodes                 []Node
 	Members               int
@@ -129,11 +132,19 @@ func backupsOf(nodes []Node) (b backupState) {
 func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
 	x := p.index.Load()
 	keys, revision := x.snapshot()
-	o := overview{Objects: keys.Len(), Bytes: keys.Size()}
+	o := overview{Revision: revision, Objects: keys.Len(), Bytes: keys.Size()}
 	o.Resources, o.Namespaces = x.sums()
 	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-overviewRows, 0), max(len(o.Namespaces)-overviewRows, 0)
 	o.Resources, o.Namespaces = o.Resources[:len(o.Resources)-o.MoreResources], o.Namespaces[:len(o.Namespaces)-o.MoreNamespaces]
-	o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
+	if p.opt.History != nil {
+		var latest timelineView
+		latest, revision = p.latestTimeline(r.Context(), revision)
+		latest.Chart = chartOf(latest.Found, zoneOf(r).location)
+		o.Latest = &latest
+	}
+	if o.Latest == nil || len(o.Latest.Operations) == 0 {
+		o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
+	}
 	o.Deletions = p.complete(r.Context(), x.last(deletions, "", overviewRows))
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
@@ -153,7 +164,7 @@ func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
 			o.Answering = append(o.Answering, cmp.Or(n.Name, n.Endpoint))
 		}
 	}
-	p.render(w, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
+	p.render(w, r, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
 }
 
 type list struct {
@@ -182,7 +193,7 @@ func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 		l.Deleted = x.findDeleted(q)
 		l.Deleted = p.complete(r.Context(), l.Deleted[:min(len(l.Deleted), perPage)])
 	}
-	p.render(w, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: l})
+	p.render(w, r, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: l})
 }
 
 type changes struct {
@@ -209,7 +220,7 @@ func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
 		c.Status, f = true, statusUpdates
 	}
 	c.Changes = p.complete(r.Context(), x.last(f, q.Namespace, maxChanges))
-	p.render(w, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: c})
+	p.render(w, r, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: c})
 }
 
 type objectView struct {
@@ -227,7 +238,7 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 		if text := form.Get(name); text != "" {
 			n, err := strconv.ParseInt(text, 10, 64)
 			if err != nil || n < 0 {
-				p.fail(w, http.StatusBadRequest, fmt.Errorf("%s=%q is no revision", name, text))
+				p.fail(w, r, http.StatusBadRequest, fmt.Errorf("%s=%q is no revision", name, text))
 				return
 			}
 			numbers[i] = n
@@ -236,10 +247,10 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 	found, err := p.place.Object(r.Context(), key, numbers[0], numbers[1])
 	switch {
 	case errors.Is(err, ErrNotFound):
-		p.fail(w, http.StatusNotFound, err)
+		p.fail(w, r, http.StatusNotFound, err)
 		return
 	case err != nil:
-		p.fail(w, http.StatusBadGateway, err)
+		p.fail(w, r, http.StatusBadGateway, err)
 		return
 	}
 	o := objectView{Object: found}
@@ -248,11 +259,11 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 		o.Pairs = compare(found.Before, found.After)
 	}
 	v.Title, v.Data = found.Name, o
-	p.render(w, http.StatusOK, v)
+	p.render(w, r, http.StatusOK, v)
 }
 
-func (p *Page) fail(w http.ResponseWriter, code int, err error) {
-	p.render(w, code, view{Title: http.StatusText(code), Page: "failure", Data: strings.Split(err.Error(), "\n")})
+func (p *Page) fail(w http.ResponseWriter, r *http.Request, code int, err error) {
+	p.render(w, r, code, view{Title: http.StatusText(code), Page: "failure", Data: strings.Split(err.Error(), "\n")})
 }
 
 // revision lets page.js poll for changes.
@@ -268,7 +279,7 @@ func (p *Page) revision(w http.ResponseWriter, r *http.Request) {
 
 // percent is the width of a bar.
 func percent(part, whole int64) string {
-	return fmt.Sprintf("%.1f%%", 100*float64(part)/float64(max(whole, 1)))
+	return fmt.Sprintf("%.2f%%", 100*float64(part)/float64(max(whole, 1)))
 }
 
 func stamp(at time.Time) string { return at.UTC().Format(time.RFC3339) }
@@ -279,14 +290,6 @@ func revisionText(w Write) string {
 		return fmt.Sprintf("%d-%d", w.earliest(), w.Revision)
 	}
 	return fmt.Sprint(w.Revision)
-}
-
-// clock formats a bound of a time range. Rounded like ago, both bounds could look the same.
-func clock(at time.Time) string { return at.UTC().Format(time.DateTime) }
-
-// clockAfter is clock without the date, if that is the date of earlier.
-func clockAfter(earlier, at time.Time) string {
-	return strings.TrimPrefix(clock(at), earlier.UTC().Format(time.DateOnly+" "))
 }
 
 // ago says how long ago something was, as kubectl does.

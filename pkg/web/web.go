@@ -2,7 +2,7 @@
 //
 // It keeps an index of keys and sizes in memory, and fetches values from the [Place] on
 // demand. Pages are rendered on the server. JavaScript only adds keyboard shortcuts, live
-// updates and incremental search.
+// updates and incremental search, and reports the time zone.
 //
 // Invariant: stored data is always rendered as text. html/template escapes it, printable
 // reveals control characters, and the content security policy allows only page.js.
@@ -82,7 +82,7 @@ type Object struct {
 	Text    string
 	Command string // that prints it as a manifest; empty if there is none
 
-	// The two texts to compare, if a second revision was requested.
+	// The two texts to compare. Unless a second revision was requested, Text is also set.
 	Against int64
 	Before  string
 	After   string
@@ -170,6 +170,7 @@ type Page struct {
 	guard    *guard
 	index    atomic.Pointer[index]
 	nodes    atomic.Pointer[[]Node]
+	latest   latest
 	watchErr atomic.Pointer[string] // why the watch is down; nil if it works
 }
 
@@ -177,6 +178,11 @@ type Page struct {
 func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 	opt.Compacted = cmp.Or(opt.Compacted, new(atomic.Int64))
 	p := &Page{place: place, opt: opt, guard: newGuard(opt.Host)}
+	var first sync.WaitGroup
+	defer first.Wait()
+	if opt.Live && opt.History != nil { // the first page needs it
+		first.Go(func() { p.latestTimeline(ctx, 1) })
+	}
 	if err := p.load(ctx); err != nil {
 		return nil, err
 	}

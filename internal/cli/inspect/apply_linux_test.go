@@ -101,14 +101,19 @@ func TestUndoAsks(t *testing.T) {
 
 // terminalWith returns a terminal on which the user has typed a text.
 func terminalWith(t *testing.T, text string) *os.File {
+	window, tty := openTerminal(t)
+	testaid.Must(t, clitest.ErrOf(window.WriteString(text)))
+	return tty
+}
+
+func openTerminal(t *testing.T) (window, tty *os.File) {
 	window, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	testaid.Must(t, err)
 	testaid.Must(t, unix.IoctlSetPointerInt(int(window.Fd()), unix.TIOCSPTLCK, 0))
 	n, err := unix.IoctlGetInt(int(window.Fd()), unix.TIOCGPTN)
 	testaid.Must(t, err)
-	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	tty, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	testaid.Must(t, err)
 	t.Cleanup(func() { _, _ = tty.Close(), window.Close() })
-	testaid.Must(t, clitest.ErrOf(window.WriteString(text)))
-	return tty
+	return window, tty
 }

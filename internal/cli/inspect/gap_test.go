@@ -75,6 +75,7 @@ func TestGap(t *testing.T) {
 			before := fmt.Sprintf("select revision %d for the state before the gap", c.last)
 			prints(t, clitest.ExitOK, "log"+from, fmt.Sprintf("\n%d-", c.last+1), "gap: ", `"first" → "second"`)
 			prints(t, clitest.ExitOK, "log --summary"+from, "gap: ")
+			prints(t, clitest.ExitOK, "log --operations"+from, "gap: ")
 			prints(t, clitest.ExitOK, "log --until="+at(2).Format(time.RFC3339)+from, "~gap")
 			prints(t, clitest.ExitFailed, fmt.Sprint("get cm --revision=", c.last+1, from), before)
 			prints(t, clitest.ExitFailed, "get cm --at="+at(30).Format(time.RFC3339)+from, before)

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -35,12 +37,15 @@ the API server's clock. If an object does not tell the time, log prints the time
 recorded, the times of the backups before and after the change, or "unknown".
 
 In a running cluster most changes are status updates by controllers.
---no-status leaves them out. --summary groups the changes by object, and shows those of
-people and pipelines first.
+--no-status leaves them out. --operations shows one row for each command of a person or
+pipeline, such as a Helm upgrade. --summary does the same in a terminal, and otherwise groups
+the changes by object. With --audit-log, log also names the users.
 
 Events and leases appear only if you name them.`
 
 const logExamples = `  keelson log -A --since=1h --summary
+  keelson log --operation=48230
+  keelson log -A --since=1h --audit-log=/var/log/kubernetes/audit.log --by=alice
   keelson log -n shop --since=10:00 --until=10:15 --by=helm
   keelson log deploy/web -n shop
   keelson log deploy/web -n shop --no-status
@@ -60,58 +65,83 @@ func newLog(environ []string) *cobra.Command {
 	f.StringVarP(&l.format, "output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
 	f.BoolVar(&l.noStatus, "no-status", false, "omit changes to status")
 	f.StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
-	untilText := f.String("until", "", "omit changes after this `time`")
+	f.StringVar(&l.until, "until", "", "omit changes after this `time`")
 	f.StringSliceVar((*[]string)(&l.by), "by", nil, "only changes by these `writers`"+writersHelp)
-	summary := f.Bool("summary", false, "group the changes by object, with those of controllers last; -o wide lists all of those")
-	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		if !slices.Contains([]string{"", "wide", "json"}, l.format) {
-			return config.Usagef("--output %s: use wide or json", l.format)
-		}
-		since, until, err := parsePeriod(flags.Since, *untilText, time.Now())
-		if err != nil {
-			return err
-		}
-		all, err := flags.Open(ctx, true)
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
-		what, err := all.Targets(ctx, args)
-		if err != nil {
-			return err
-		}
-		selection, list := what.Selection(), l.printVersions
-		selection.Since, selection.Until = since, until
-		unkept := make(objects.Unkept)
-		if len(args) > 0 { // heartbeats appear only if they are named
-			selection.Unkept = unkept.Add
-		}
-		l.gaps.Collect(&selection)
-		if *summary {
-			list = l.printSummary
-		}
-		stored, err := list(ctx, all.Store, selection)
-		if err != nil {
-			return err
-		}
-		unkept.Warn(all.Store, what)
-		warnUnmatched(cmd, all)
-		newest, compacted := all.Revisions()
-		if !stored {
-			return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(cmd, what))
-		}
-		if hint := namespaceHint(cmd, what); l.printed == 0 && hint != "" {
-			cli.Notef(cmd, "no changes found since that time%s", hint)
-		}
-		if compacted > 0 && (!all.Continuous || flags.Since == "" && !cmd.Flags().Changed("timeline") && compacted > 1) {
-			cli.Notef(cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
-		}
-		return nil
-	})
+	f.BoolVar(&l.summary, "summary", false, "in a terminal, the same as --operations; in a pipe or with -o, group the changes by object, with those of controllers last")
+	f.BoolVar(&l.operations, "operations", false, "print one row for each command of a person or pipeline")
+	f.Int64Var(&l.operation, "operation", 0, "list the objects of the operation with this `revision`")
+	flags.AddAuditFlag()
+	cmd.RunE = retrying(func(ctx context.Context, _ *cobra.Command, args []string) error { return l.run(ctx, flags, args) })
 	return cmd
 }
 
-const writersHelp = ", as in the column BY of keelson log; kubectl stands for all its commands, and deletions are by unknown"
+func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (err error) {
+	if !slices.Contains([]string{"", "wide", "json"}, l.format) {
+		return config.Usagef("--output %s: use wide or json", l.format)
+	}
+	since, until, err := parsePeriod(flags.Since, l.until, time.Now())
+	if err := cmp.Or(err, checkOperation(l.cmd, flags, l.operation)); err != nil {
+		return err
+	}
+	all, err := flags.Open(ctx, true)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(all.Explain(ctx, err), all.Close()) }()
+	defer flags.WarnOfAudit()
+	what, err := all.Targets(ctx, args)
+	switch {
+	case err != nil:
+		return err
+	case l.operation != 0 && len(args) == 0:
+		return l.printOperation(ctx, all, nil)
+	case l.operation != 0:
+		return l.printOperation(ctx, all, what)
+	}
+	selection, list := what.Selection(), l.printVersions
+	if _, terminal := l.cmd.OutOrStdout().(*cli.Terminal); l.operations || l.summary && terminal && l.format == "" {
+		selection, list = operations.Scope(all.Store, what, len(args) > 0), l.printOperations
+	} else if l.summary {
+		list = l.printSummary
+	}
+	selection.Since, selection.Until = since, until
+	unkept := make(objects.Unkept)
+	if len(args) > 0 { // heartbeats appear only if they are named
+		selection.Unkept = unkept.Add
+	}
+	l.gaps.Collect(&selection)
+	stored, err := list(ctx, all, selection)
+	if err != nil {
+		return err
+	}
+	unkept.Warn(all.Store, what)
+	warnUnmatched(l.cmd, all)
+	newest, compacted := all.Revisions()
+	if !stored {
+		return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(l.cmd, what))
+	}
+	if hint := namespaceHint(l.cmd, what); l.printed == 0 && hint != "" {
+		cli.Notef(l.cmd, "no changes found since that time%s", hint)
+	}
+	if compacted > 0 && (!all.Continuous || flags.Since == "" && !l.cmd.Flags().Changed("timeline") && compacted > 1) {
+		cli.Notef(l.cmd, "older versions than revision %d are compacted; a backup may have them (--from)", compacted)
+	}
+	return nil
+}
+
+// checkOperation checks --operation, which needs no namespace.
+func checkOperation(cmd *cobra.Command, flags *source.Flags, revision int64) error {
+	if !cmd.Flags().Changed("operation") {
+		return nil
+	}
+	if revision < 2 {
+		return config.Usagef("--operation=%d: use a revision that keelson log --operations lists", revision)
+	}
+	flags.DefaultToAllNamespaces()
+	return nil
+}
+
+const writersHelp = ", as in the column BY of keelson log; kubectl stands for all its commands, and without --audit-log, deletions are by unknown"
 
 // parsePeriod parses --since and --until. An empty text gives a zero time.
 func parsePeriod(from, to string, now time.Time) (since, until time.Time, err error) {
@@ -132,8 +162,13 @@ type logger struct {
 	format   string
 	noStatus bool
 	by       writers.Names
-	printed  int
-	gaps     objects.GapLines
+
+	summary, operations bool
+	operation           int64
+	until               string
+
+	printed int
+	gaps    objects.GapLines
 }
 
 const (
@@ -150,7 +185,7 @@ func (l *logger) fields() int {
 	return 3
 }
 
-func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.Selection) (stored bool, err error) {
+func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.Selection) (stored bool, err error) {
 	parts := 0
 	write := func(lines []*objects.LogLine) error {
 		parts++
@@ -170,7 +205,7 @@ func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.S
 	var held []*objects.LogLine // a gap may follow them, and must share their columns
 	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*objects.LogLine) error {
 		for _, line := range lines {
-			if len(l.by) == 0 || l.by.Match(line.By...) {
+			if line.IsBy(l.by) {
 				held = append(append(held, l.gaps.Before(line.Revision)...), line)
 				l.printed++
 			}
@@ -193,8 +228,8 @@ func (l *logger) printVersions(ctx context.Context, all *objects.Store, s past.S
 	return stored, err
 }
 
-func (l *logger) printSummary(ctx context.Context, all *objects.Store, s past.Selection) (stored bool, err error) {
-	lines, stored, err := all.Summarize(ctx, s, !l.noStatus, l.by)
+func (l *logger) printSummary(ctx context.Context, all *source.Reader, s past.Selection) (stored bool, err error) {
+	lines, stored, err := all.NewSummary(l.by).Read(ctx, s, !l.noStatus)
 	if err != nil {
 		return stored, err
 	}

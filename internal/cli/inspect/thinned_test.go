@@ -65,10 +65,10 @@ func TestAgedWeb(t *testing.T) {
 	visit := func(from string) {
 		v := clitest.Visit(t, from)
 		for page, texts := range map[string][]string{
-			"/":                          {aged.Deleted, "kubectl-edit"},
+			"/":                          {aged.Deleted, "Operations of the last hour"},
 			"/changes":                   {"kubectl-edit", "metadata.labels.version"},
-			"/changes?since=12h":         {"kubectl-edit", "metadata.labels.version", "changes: status", "by people and pipelines"},
-			"/changes?since=&by=kubectl": {"kubectl-edit", "~kyverno"},
+			"/changes?since=12h":         {"kubectl changed", "labels.version", "changes: status", "by people and pipelines"},
+			"/changes?since=&by=kubectl": {"kubectl changed", "~kyverno"},
 			"/changes?routine":           {"pod/"},
 			"/object?key=" + aged.Large:  {"status.summary"},
 			"/object?key=/registry/namespaces/" + aged.Deleted: {"app-9", "keelson undelete"},

@@ -21,6 +21,7 @@ import (
 //	delete KEY
 //	compact                                              write /last, and remove all old versions
 //	save TMP/FILE                                        save a snapshot
+//	append TMP/FILE TEXT                                 add a line to a file
 //	stop                                                 stop the server, whose directory is DATA
 //	$ ARGUMENTS                                          run keelson, by default with --from=SERVER
 func TestTranscripts(t *testing.T) {
@@ -59,6 +60,10 @@ func replay(t *testing.T, script string) string {
 			line = "\n" + line + "\n" + shorten.Replace(output(t, expand.Replace(args)))
 		case "save":
 			clitest.MustRun(t, "snapshot", "save", expand.Replace(args), "--endpoints="+s.Endpoint)
+		case "append":
+			name, text, _ := strings.Cut(expand.Replace(args), " ")
+			old, _ := os.ReadFile(name) // it may be new
+			testaid.Must(t, os.WriteFile(name, fmt.Appendln(old, text), 0o600))
 		case "stop":
 			s.Stop()
 		default:

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,9 @@ const undoExamples = `  # Find the bad change, and go back to before it
   keelson log -A --since=1h --summary
   keelson undo -n shop --at=10:14
 
+  # Take back one row of that summary, such as a Helm upgrade
+  keelson undo --operation=48230
+
   # Preview the undo of one object
   keelson undo deploy/web -n shop --at=10m --dry-run
 
@@ -52,6 +56,7 @@ type undoer struct {
 	applyFlags
 	cmd     *cobra.Command
 	flags   *source.Flags
+	environ []string
 	partial bool
 	request undo.Request
 
@@ -68,11 +73,12 @@ func newUndo(environ []string) *cobra.Command {
 		Long:    undoHelp,
 		Example: undoExamples,
 	}
-	u, f := &undoer{cmd: cmd, flags: source.AddObjectFlags(cmd, environ)}, cmd.Flags()
+	u, f := &undoer{cmd: cmd, environ: environ, flags: source.AddObjectFlags(cmd, environ)}, cmd.Flags()
 	u.flags.AddStateFlags()
 	f.Lookup("at").Usage = "go back to this `time`: " + cli.TimeFormats
 	f.Lookup("revision").Usage = "go back to this `revision`"
 	f.Lookup("raw").Hidden = true
+	f.Int64Var(&u.request.Operation, "operation", 0, "take back only the operation with this `revision`, as keelson log --operations lists it")
 	f.StringSliceVar((*[]string)(&u.request.By), "by", nil, "take back only the changes of these `writers`"+writersHelp)
 	f.StringSliceVar(&u.request.Exclude, "exclude", nil, "leave these `names` alone: types, objects as TYPE/NAME, or writers")
 	include := f.StringSlice("include", nil, "also change what is left for these `reasons`: "+undoReasons)
@@ -81,6 +87,7 @@ func newUndo(environ []string) *cobra.Command {
 	f.BoolVar(&u.yes, "yes", false, "do not ask")
 	f.StringVar(&u.options.Kubeconfig, "kubeconfig", "", "the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
 	f.StringVar(&u.options.Context, "context", "", "the `name` of the kubeconfig's context (default its current context)")
+	u.flags.AddAuditFlag()
 	u.flags.AddSettingsFlag()
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := u.parse(*include); err != nil {
@@ -130,12 +137,14 @@ func (u *undoer) parse(include []string) error {
 		u.request.Include = append(u.request.Include, reason)
 	}
 	switch {
-	case f.Changed("at") == (f.Lookup("revision").Value.String() != "0"):
+	case f.Changed("operation") && slices.ContainsFunc([]string{"at", "revision", "by"}, f.Changed):
+		return config.Usagef("--operation selects the changes by itself: remove --at, --revision and --by")
+	case !f.Changed("operation") && f.Changed("at") == (f.Lookup("revision").Value.String() != "0"):
 		return config.Usagef("say how far to go back with either --at or --revision; keelson log --summary lists the changes")
 	case u.flags.Raw || slices.ContainsFunc(f.Args(), u.flags.IsKey):
 		return config.Usagef("undo takes Kubernetes objects, not keys")
 	}
-	return u.flags.CheckNamespace()
+	return cmp.Or(u.flags.CheckNamespace(), checkOperation(u.cmd, u.flags, u.request.Operation))
 }
 
 func (u *undoer) plan() (plan *undo.Plan, err error) {
@@ -171,7 +180,7 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	if errors.Is(err, objects.ErrArgument) {
 		return nil, config.Usagef("%s", err)
 	}
-	if mid, ok := errors.AsType[*decide.MidReleaseError](err); ok {
+	if mid, ok := errors.AsType[*decide.MidReleaseError](err); ok && r.Operation == 0 {
 		return nil, fmt.Errorf("%w; to go back to before it began, run:\n  %s --revision=%d", err, all.CommandWithout("at", "revision"), mid.Before)
 	}
 	if (errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted)) && all.AddBackups(ctx, true) {
@@ -179,6 +188,7 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	} else if err != nil {
 		return nil, err
 	}
+	u.flags.WarnOfAudit()
 	u.prepareCommands(all, plan)
 	return plan, nil
 }
@@ -186,6 +196,9 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	revision := fmt.Sprint(" --revision=", plan.Revision)
 	u.commands = undoCommands{again: all.CommandWithout("at", "revision") + revision, flags: all.SourceFlags("since") + revision}
+	if plan.Operation != nil {
+		u.commands.again = all.Command()
+	}
 	for _, name := range []string{"kubeconfig", "context"} {
 		if flag := u.cmd.Flags().Lookup(name); flag.Changed {
 			u.commands.cluster += " --" + name + "=" + shellquote.Word(flag.Value.String())
@@ -197,7 +210,8 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	if u.yes {
 		u.commands.flags += " --yes"
 	}
-	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout("at", "revision", "by", "include", "partial", "yes"), plan.Newest)
+	omitted := []string{"at", "revision", "operation", "by", "include", "partial", "yes", source.AuditFlag}
+	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout(omitted...), plan.Newest)
 	// Undo hands the fields back to their writers, so its own undo must override the same verdicts.
 	for _, reason := range []decide.Reason{decide.Controlled, decide.Doubtful} {
 		if slices.Contains(u.request.Include, reason) {
@@ -243,7 +257,7 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 		if len(plan.Advice) == 0 {
 			cli.Notef(u.cmd, "to take back an object that is left, name it, and add the flag from its heading")
 		}
-	case len(plan.Steps) == 0:
+	case len(plan.Steps) == 0 && plan.Operation == nil:
 		cli.Notef(u.cmd, "changes at the selected second or revision stay; to take one of those back, select an earlier one")
 	case u.dryRun:
 		cli.Notef(u.cmd, "dry run against the API server %s (context %s): nothing was changed", escape(api.Server), escape(api.Context))
@@ -252,7 +266,12 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 }
 
 func (u *undoer) print(plan *undo.Plan) {
-	fmt.Fprint(u.cmd.OutOrStdout(), planPrinter{plan, u.commands, time.Now()})
+	for _, line := range (planPrinter{plan, u.commands, time.Now()}).lines() {
+		for _, span := range line {
+			cli.Paint(u.cmd.OutOrStdout(), u.environ, planColors[span.Style], span.Text)
+		}
+		fmt.Fprintln(u.cmd.OutOrStdout())
+	}
 }
 
 func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {

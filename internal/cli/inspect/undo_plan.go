@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/pkg/web"
 )
 
 // leftHeadings explain what a plan leaves, and how to include it. The most important come last.
@@ -58,25 +61,51 @@ type planPrinter struct {
 	now      time.Time // its zone is the reader's
 }
 
-func (p planPrinter) String() string {
-	var b strings.Builder
+// planColors has the terminal's colors for the styles of the web UI. An action's name is its style.
+var planColors = map[string]cli.Color{
+	string(decide.Revert): cli.Cyan, string(decide.Recreate): cli.Green, string(decide.Complete): cli.Green, string(decide.Delete): cli.BoldRed,
+	"heading": cli.Bold, "old": cli.Red, "new": cli.Green, "note": cli.Yellow,
+}
+
+func (p planPrinter) title() string {
 	switch {
 	case len(p.Steps) > 0:
-		fmt.Fprintf(&b, "Back to %s:\n", p.moment())
+		return "Back to " + p.moment() + ":"
 	case p.Settled():
-		fmt.Fprintf(&b, "Nothing to undo since %s.\n", p.moment())
-	default:
-		fmt.Fprintf(&b, "The plan has no steps, but objects still differ from %s.\n", p.moment())
+		return "Nothing to undo since " + p.moment() + "."
 	}
+	return "The plan has no steps, but objects still differ from " + p.moment() + "."
+}
+
+func (p planPrinter) lines() (lines [][]web.Span) {
+	const indent = "              "
+	add := func(spans ...web.Span) { lines = append(lines, spans) }
+	if p.Operation != nil {
+		add(web.Span{Style: "heading", Text: "Only this operation: " + escape(p.Operation.Describe().Headline)})
+	}
+	add(web.Span{Style: "heading", Text: p.title()})
 	for _, s := range p.Steps {
-		fmt.Fprintf(&b, "  %-8s  %s\n", s.Action, p.withCause(s.Title, s.Cause))
-		for _, line := range p.Diff(s) {
-			fmt.Fprintf(&b, "              %s\n", line)
+		add(web.Span{Style: string(s.Action), Text: fmt.Sprintf("  %-8s  ", s.Action)}, web.Span{Text: s.Title}, web.Span{Style: "dim", Text: p.withCause("", s.Cause)})
+		for _, l := range p.Diff(s) {
+			add(web.Span{Style: "field", Text: indent + l.Label}, web.Span{Style: "old", Text: l.Removed}, web.Span{Text: l.Arrow()}, web.Span{Style: "new", Text: l.Added})
 		}
 		for _, note := range s.Notes {
-			fmt.Fprintf(&b, "              ! %s\n", escape(note))
+			add(web.Span{Style: "note", Text: indent + "! " + escape(note)})
 		}
 	}
+	for line := range strings.Lines(p.remarks()) {
+		span := web.Span{Style: "heading", Text: strings.TrimSuffix(line, "\n")}
+		if line[0] == ' ' {
+			span.Style = "remark"
+		}
+		add(span)
+	}
+	return lines
+}
+
+// remarks returns the sections that follow the steps.
+func (p planPrinter) remarks() string {
+	var b strings.Builder
 	var verdicts, problems []string
 	for _, v := range p.Writers {
 		verdicts = append(verdicts, cmp.Or(v.Writer, writers.Text(nil))+": "+bases[v.Basis]+v.Where)
@@ -139,8 +168,18 @@ func (p planPrinter) withCause(text string, c decide.Cause) string {
 
 func (p planPrinter) cause(c decide.Cause) string {
 	text := c.Event + " by " + writers.Text(c.By)
+	if slices.ContainsFunc(c.Users, func(u audit.User) bool { return u.Name != "" }) {
+		var users []string
+		for _, u := range c.Users {
+			users = append(users, writers.WithUser(u, nil))
+		}
+		text = c.Event + " by " + strings.Join(users, ",")
+		if len(c.By) > 0 {
+			text += " with " + writers.Text(c.By)
+		}
+	}
 	if !c.Time.IsZero() {
-		text += " at " + strings.TrimPrefix(c.Time.In(p.now.Location()).Format(time.DateTime), p.now.Format(time.DateOnly+" "))
+		text += " at " + clock(c.Time, p.now)
 	}
 	if c.Manager != "" {
 		text += ", managed by " + escape(c.Manager)

@@ -20,8 +20,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
-const webHelp = `Web serves a read-only UI for a store. It offers search, storage usage, recent changes and
-deletions, and each object's versions with the command that restores them. --from works as
+const webHelp = `Web serves a read-only UI for a store. It shows recent operations with the plans that undo them,
+Warning Events, storage usage, and each object's versions with the command that restores them. --from works as
 for keelson get. For a running server, the page updates as the data changes.
 
 It prints an address that only one browser can use. Secret values are masked unless you
@@ -45,6 +45,7 @@ func newWeb(environ []string) *cobra.Command {
 	flags := source.AddFlags(cmd, environ)
 	cmd.Flags().BoolVar(&flags.ShowSecrets, "show-secrets", false, "show the values of Secrets")
 	flags.AddSinceFlag()
+	flags.AddAuditFlag()
 	listen := cmd.Flags().String("listen", "127.0.0.1:8379", "`address` of the page; port 0 selects a free port")
 	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		host, _, err := net.SplitHostPort(*listen)

@@ -130,7 +130,7 @@ func (s *webSource) Describe(ctx context.Context, writes []web.Write) (changes [
 // Object implements web.Place.
 func (s *webSource) Object(ctx context.Context, key string, revision, against int64) (o *web.Object, err error) {
 	err = s.withReader(ctx, func(all *source.Reader) (err error) {
-		o, err = webdata.Object(ctx, all.Store, key, revision, against, s.reader.SourceFlags())
+		o, err = webdata.Object(ctx, all.Store, key, revision, against, s.reader.SourceFlags(source.AuditFlag))
 		return all.Explain(ctx, err)
 	})
 	return o, err

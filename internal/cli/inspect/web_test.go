@@ -257,11 +257,11 @@ func TestWebOverview(t *testing.T) {
 	following := clitest.Visit(t, endpoint)
 	busyStore(&clitest.Store{T: t, Client: clitest.Connect(t, endpoint)})
 	testaid.Eventually(t, "the page has the last deletion", func() bool { return following.Get("/revision") == "89" })
-	const ago = ` +\d+ (s|min) ago`
+	const ago = ` +[-\d :]+ \(\d+ (s|min) ago\)`
 	check := func(v *clitest.Visitor) {
 		t.Helper()
 		matches(t, v, "/changes?deleted", "configmap/draft blog"+ago+"\ndeleted", "namespace/shop"+ago+"\ndeleted", "~secret/", "!unknown")
-		matches(t, v, "/", `(?s)Recent deletions.*namespace/shop.*configmap/draft.*Recent changes`)
+		matches(t, v, "/", `(?s)Operations.*Recent deletions.*namespace/shop.*configmap/draft`)
 		matches(t, v, "/changes?deleted&namespace=shop", "secret/s11", "~configmap/draft")
 		matches(t, v, "/object?key=/registry/namespaces/shop", `(?s)with this namespace 12.*secret/s00`+ago+`.*secret/s11.*earlier 1.*configmap/old`, "~draft", "~c2VjcmV0")
 		matches(t, v, "/changes?namespace=blog", "spec.replicas: 1 → 3\n", "~readyReplicas", "~secret/")
@@ -315,7 +315,7 @@ func TestWebShowsLastBackup(t *testing.T) {
 	server := clitest.StartProcess(t, dir, nil, "--data-dir=data", "--listen-client-urls="+endpoint, "--snapshot-schedule=@every 1s")
 	server.Says("backup done")
 	v := clitest.Visit(t, endpoint)
-	lastBackup := regexp.MustCompile(`Last backup: (\d+ (s|min) ago|now)`)
+	lastBackup := regexp.MustCompile(`Last backup: .*(\d+ (s|min) ago|now)`)
 	testaid.Eventually(t, "Health has the age of the backup", func() bool { return lastBackup.MatchString(v.Get("/")) })
 }
 
@@ -335,10 +335,12 @@ func TestWeb(t *testing.T) {
 		t.Helper()
 		for _, tt := range []struct{ path, want string }{
 			{"/", "3 keys"},
-			{"/", "by two\nk: \"old\" → \"new\""},
+			{"/changes", "by two\nk: \"old\" → \"new\""},
 			{"/", "configmap/it's b shop time and program unknown\ndeleted"},
 			{"/objects?q=cm", "configmap/a"},
 			{"/object?key=" + a, "\n  k: new\n"},
+			{"/object?key=" + a, "  k: old  k: new\n"},
+			{"/changes?since=", "two changed configmap shop/a 2026-01-02 03:04:02 ("},
 			{"/object?revision=2&key=" + a, "\n  k: old\n"},
 			{"/object?against=2&key=" + a, "  k: old  k: new\n"},
 			{"/object?key=" + secret, "\n  p: '***'\n"},

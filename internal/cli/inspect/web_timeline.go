@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/webdata"
@@ -23,24 +25,24 @@ import (
 )
 
 // Timeline implements web.History.
-func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (*web.Timeline, error) {
-	since, until, err := parsePeriod(q.Since, q.Until, time.Now().UTC())
+func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (t *web.Timeline, _ error) {
+	now := time.Now().In(cmp.Or(q.Zone, time.UTC))
+	since, until, err := parsePeriod(q.Since, q.Until, now)
 	if err != nil {
 		return nil, errors.New(advice.Detail(err, config.ErrUsage))
 	}
-	t := new(web.Timeline)
-	return t, s.withReader(ctx, func(all *source.Reader) error {
+	err = s.withReader(ctx, func(all *source.Reader) error {
 		all.Namespace, all.AllNamespaces = q.Namespace, q.Namespace == ""
 		what, err := all.Targets(ctx, nil)
 		if err != nil {
 			return err
 		}
-		selection := append(what, objects.KeyTarget(all.Prefix+"namespaces/"+q.Namespace)).Selection()
+		selection := operations.Scope(all.Store, what, false)
 		selection.Since, selection.Until = since, until
-		if t.Activities, err = webdata.Activities(ctx, all.Store, selection, writersOf(q)); err != nil || q.At+q.Revision == "" {
+		if t, err = webdata.Timeline(ctx, all.Store, selection, writersOf(q)); err != nil || q.At+q.Revision+q.Operation == "" {
 			return err
 		}
-		if err := s.addPlan(ctx, all, q, t); err != nil {
+		if err := s.addPlan(ctx, all, q, now, t); err != nil {
 			t.Plan = "There is no plan: " + err.Error()
 			if errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted) {
 				t.Plan += "\nIn a terminal, keelson undo also searches the server's backups."
@@ -48,48 +50,59 @@ func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (*web.Tim
 		}
 		return nil
 	})
+	return t, err
 }
 
 func writersOf(q web.TimelineQuery) writers.Names {
 	return strings.FieldsFunc(q.By, func(r rune) bool { return r == ',' })
 }
 
-// addPlan adds the plan for the selected moment.
-func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.TimelineQuery, t *web.Timeline) (err error) {
+func requestOf(ctx context.Context, all *source.Reader, q web.TimelineQuery, now time.Time) (r undo.Request, err error) {
+	if q.At != "" {
+		r.By = writersOf(q)
+		if r.Time, err = cli.ParseTime(q.At, now); err == nil {
+			r.Revision, err = all.ExactRevisionAt(ctx, r.Time)
+		}
+		return r, err
+	}
+	text := cmp.Or(q.Operation, q.Revision)
+	revision, err := strconv.ParseInt(text, 10, 64)
+	switch {
+	case err != nil || revision <= 0:
+		return r, fmt.Errorf("%q is not a revision", text)
+	case q.Operation != "":
+		return undo.Request{Operation: revision}, nil
+	}
+	return undo.Request{Revision: revision, By: writersOf(q)}, nil
+}
+
+// addPlan adds the plan for the selected moment or operation.
+func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.TimelineQuery, now time.Time, t *web.Timeline) error {
 	if !s.live || all.Stale {
 		return errors.New("undo needs the cluster's current state, from a running server")
 	}
-	r := undo.Request{By: writersOf(q)}
-	if q.At != "" {
-		if r.Time, err = cli.ParseTime(q.At, time.Now().UTC()); err != nil {
-			return err
-		}
-		if r.Revision, err = all.ExactRevisionAt(ctx, r.Time); err != nil {
-			return err
-		}
-	} else if r.Revision, err = strconv.ParseInt(q.Revision, 10, 64); err != nil || r.Revision <= 0 {
-		return fmt.Errorf("%q is not a revision", q.Revision)
+	r, err := requestOf(ctx, all, q, now)
+	if err != nil {
+		return err
 	}
 	plan, err := undo.New(ctx, all.Store, r)
-	for mid := new(decide.MidReleaseError); errors.As(err, &mid); {
+	for mid := new(decide.MidReleaseError); errors.As(err, &mid) && r.Operation == 0; {
 		r.Revision, r.Time = mid.Before, time.Time{}
-		t.Plan = "This plan goes further back, because " + mid.Error() + ".\n"
+		t.Plan = "This plan goes further back, because " + mid.Error() + "."
 		plan, err = undo.New(ctx, all.Store, r)
 	}
 	if err != nil {
 		return err
 	}
-	scope := "-A"
-	if q.Namespace != "" {
-		scope = "-n " + shellquote.Word(q.Namespace)
+	flags := fmt.Sprint(" --revision=", plan.Revision, s.reader.SourceFlags("since"))
+	choice := flags
+	if plan.Operation != nil {
+		choice = fmt.Sprint(" --operation=", r.Operation, s.reader.SourceFlags("since"))
+	} else if len(r.By) > 0 {
+		choice = " --by=" + shellquote.Word(q.By) + flags
 	}
-	if len(r.By) > 0 {
-		scope += " --by=" + shellquote.Word(q.By)
-	}
-	flags := fmt.Sprintf(" --revision=%d%s", r.Revision, s.reader.SourceFlags("since"))
-	commands := undoCommands{again: "keelson undo " + scope + flags, flags: flags}
-	t.Moment = r.Time
-	t.Plan += planPrinter{plan, commands, time.Now().UTC()}.String()
+	commands := undoCommands{again: "keelson undo" + all.Scope() + choice, flags: flags}
+	t.Moment, t.OneOperation, t.Lines = plan.Time, plan.Operation != nil, planPrinter{plan, commands, now}.lines()
 	if len(plan.Steps) > 0 {
 		t.Command = commands.again
 	}

@@ -13,12 +13,28 @@ import (
 // sourceFlags say what to read, and how.
 var sourceFlags = []string{
 	"from", "user", "etcd-prefix", "encryption-provider-config", "cacert", "cert", "key", "insecure-skip-tls-verify", "timeline", "since", cli.IdentityFlag,
-	"config-file",
+	"config-file", AuditFlag,
 }
 
 // SourceFlags returns the flags that make another command read the same sources, except those that it lacks.
 func (o *Reader) SourceFlags(lacks ...string) string {
 	return o.formatFlags(func(name string) bool { return slices.Contains(sourceFlags, name) && !slices.Contains(lacks, name) })
+}
+
+// Scope returns the arguments that make another command select the same objects.
+func (o *Reader) Scope() string {
+	namespace := " -n " + shellquote.Word(o.Namespace)
+	if o.AllNamespaces {
+		namespace = " -A"
+	}
+	return o.arguments() + namespace + o.formatFlags(func(name string) bool { return name == "selector" || name == "raw" })
+}
+
+func (o *Reader) arguments() (words string) {
+	for _, arg := range o.cmd.Flags().Args() {
+		words += " " + shellquote.Word(arg)
+	}
+	return words
 }
 
 // Command returns the running command for a shell, without passwords, and with further sources.
@@ -28,10 +44,7 @@ func (o *Reader) Command(more ...string) string { return o.command(more, nil) }
 func (o *Reader) CommandWithout(flags ...string) string { return o.command(nil, flags) }
 
 func (o *Reader) command(more, omitted []string) string {
-	line := o.cmd.CommandPath()
-	for _, arg := range o.cmd.Flags().Args() {
-		line += " " + shellquote.Word(arg)
-	}
+	line := o.cmd.CommandPath() + o.arguments()
 	line += o.formatFlags(func(name string) bool {
 		return !slices.Contains([]string{"from", "endpoints", "password", "to-user"}, name) && !slices.Contains(omitted, name)
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -45,6 +46,9 @@ type Flags struct {
 	settings *cli.DataFlags   // of the server, until they are read
 	adopted  *cli.DataFlags   // the same, if they apply to the sources
 	noticed  sync.Map         // the notices that were printed
+
+	auditFiles []string
+	audit      *audit.Log // set by Open
 }
 
 // defaultServer is the source if none is given.
@@ -111,6 +115,13 @@ func (o *Flags) CheckNamespace() error {
 	return nil
 }
 
+// DefaultToAllNamespaces acts as -A, unless -n is given.
+func (o *Flags) DefaultToAllNamespaces() {
+	if !o.cmd.Flags().Changed("namespace") {
+		_ = o.cmd.Flags().Set("all-namespaces", "true") // AddObjectFlags has added it
+	}
+}
+
 // OpenServer is Open for AddServerFlags. Closing the Reader closes the Session.
 func (o *Flags) OpenServer(ctx context.Context) (*Reader, *Session, error) {
 	if o.cmd.Flags().Changed("selector") {
@@ -163,6 +174,9 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
 		return nil, err
 	}
+	if err := o.openAudit(); err != nil {
+		return nil, err
+	}
 	since, err := o.SinceTime()
 	switch {
 	case err != nil:
@@ -173,7 +187,10 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 		o.window.Since.Time = since.Add(-time.Second) // a full copy from that second may hide changes
 	}
 	// A shell turns --from *.db into one source and further arguments. A key may also be a file's name, so this only warns.
-	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && len(o.From) > 0 {
+	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && o.audit != nil {
+		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; write a pattern after an equals sign, as in --audit-log=audit*",
+			escape(o.cmd.Flags().Arg(i)))
+	} else if i >= 0 && len(o.From) > 0 {
 		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; to read several files, repeat --from, or name their directory",
 			escape(o.cmd.Flags().Arg(i)))
 	}

@@ -68,7 +68,7 @@ func (o *Flags) openPart(ctx context.Context, from part, second bool) (*Reader, 
 func (o *Flags) prepare(at cli.Location) (*Reader, error) {
 	all := &Reader{Location: at, From: []string{at.String()}, cmd: o.cmd, flags: o, Store: &objects.Store{
 		Options: o.Options, Name: at.String(), Prefix: o.keyPrefix(), Server: at.Kind == cli.KindServer, Windowed: o.Since != "",
-		Warn: func(text string) { o.once(cli.Warnf, escape(text)) },
+		Audit: o.audit, Warn: func(text string) { o.once(cli.Warnf, escape(text)) },
 	}}
 	var err error
 	if all.Labels, err = objects.ParseSelector(o.selector); err != nil {

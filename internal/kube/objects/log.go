@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -25,7 +26,10 @@ const (
 // takes one call. It reports whether the keys have any versions, however old.
 func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit func([]*LogLine) error) (stored bool, err error) {
 	var lines []*LogLine
-	bytes, late := 0, false
+	bytes, late, scale := 0, false, 1
+	if o.Audit != nil { // each part may have to decompress a file
+		scale = 8
+	}
 	flush := func() error {
 		slices.SortStableFunc(lines, func(a, b *LogLine) int { return cmp.Compare(a.Revision, b.Revision) })
 		part := lines
@@ -42,6 +46,9 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 			})
 		}
 		lines, bytes = nil, 0
+		if err := o.nameUsers(ctx, part); err != nil {
+			return err
+		}
 		return emit(part)
 	}
 	s.Before = true
@@ -52,6 +59,7 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, s, func(v *past.Version) error {
 		e, line := managers.Describe(v)
+		line.Ties = tiesOf(e)
 		line.subject = writers.NewSubject(e.Key, "", e.Resource, e.Object.Fields)
 		line.subject.Turnover = len(line.By) == 0 && (line.brief && e.Brief.Turnover || writers.IsTurnover(e.Resource, e.Object.Fields))
 		if (withStatus || line.DropStatus()) && (o.SelectedBefore(e, e.Before) || o.Selects(e)) {
@@ -59,7 +67,7 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 			bytes += len(v.Value)
 		}
 		// Until then, earlier revisions may follow, or a later one may date these.
-		if (len(lines) >= logPartLines || bytes >= logPartBytes) && v.Revision > compacted && !v.Time.IsZero() {
+		if (len(lines) >= scale*logPartLines || bytes >= scale*logPartBytes) && v.Revision > compacted && !v.Time.IsZero() {
 			return flush()
 		}
 		return ctx.Err()
@@ -118,6 +126,7 @@ type LogLine struct {
 	Until     string     `json:"until,omitempty"`
 	Since     int64      `json:"since,omitempty"` // after this revision, some changes are unknown
 	By        []string   `json:"by,omitempty"`
+	User      audit.User `json:"user,omitzero"` // set by Log
 	Namespace string     `json:"namespace,omitempty"`
 	Name      string     `json:"name"`
 	Change    string     `json:"change"`
@@ -127,6 +136,8 @@ type LogLine struct {
 	// The line stands for this many versions up to ThinnedUntil, which were thinned out or purged.
 	Thinned      int64 `json:"thinned,omitempty"`
 	ThinnedUntil int64 `json:"thinnedUntil,omitempty"`
+
+	Ties Ties `json:"-"` // set by Log
 
 	key     string
 	brief   bool             // its fields were not read
@@ -204,6 +215,20 @@ func (l *LogLine) Event() writers.Event {
 		return writers.Deleted
 	}
 	return writers.Changed
+}
+
+// Key returns the key that was written.
+func (l *LogLine) Key() string { return l.key }
+
+// Removes reports whether the key is gone afterwards.
+func (l *LogLine) Removes() bool { return l.Change == logDeleted }
+
+// Managers returns the field managers of the object, for a line of Log.
+func (l *LogLine) Managers() []string { return l.subject.Managers }
+
+// IsBy reports whether names select the line. No names select all.
+func (l *LogLine) IsBy(names writers.Names) bool {
+	return len(names) == 0 || names.MatchWrite(l.User, l.By)
 }
 
 // briefLine describes a version that came without its values.
@@ -353,5 +378,5 @@ func (l *LogLine) Cells(most int) []string {
 	if l.Namespace != "" {
 		name += " -n " + l.Namespace
 	}
-	return []string{l.at(), l.when(), writers.Text(l.By), escape(name), escape(l.Describe(most))}
+	return []string{l.at(), l.when(), writers.WithUser(l.User, l.By), escape(name), escape(l.Describe(most))}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -44,7 +45,8 @@ type Store struct {
 	Prefix      string // of kube-apiserver's keys, with a slash at its end
 	Keys        *object.Keys
 	Labels      Selector
-	SkipManaged bool // managedFields are not needed
+	Audit       *audit.Log // nil without one
+	SkipManaged bool       // managedFields are not needed
 	Warn        func(text string)
 
 	Server     bool         // a running server is among the sources

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -20,7 +21,6 @@ type Activity struct {
 	LastTime string `json:"lastTime,omitempty"`
 	Routine  bool   `json:"routine"` // controllers made them
 
-	Key   string  `json:"-"`
 	Times []int64 `json:"-"` // of the changes that have one, in Unix seconds
 }
 
@@ -32,38 +32,65 @@ const (
 	maxFields = 100
 )
 
-// Summarize is Log with a line for each burst of changes by a person or pipeline to an object, the oldest first. A line for
+// Summary sums up a log by object.
+type Summary struct {
+	// OnEdit, if set, receives each change that a person or pipeline may have made, whoever was selected.
+	OnEdit func(*LogLine)
+
+	inquiry *Inquiry
+	by      writers.Names
+	groups  map[[2]string]*group // by key and writer
+}
+
+// NewSummary returns an empty summary of the changes of some writers, or of all.
+func (o *Store) NewSummary(by writers.Names) *Summary {
+	return &Summary{inquiry: o.NewInquiry(), by: by, groups: make(map[[2]string]*group)}
+}
+
+// ByController judges a line. The verdict is final once Read has returned.
+func (m *Summary) ByController(l *LogLine) bool {
+	return m.inquiry.Judge(l.subject, l.Event(), l.By).Role() == writers.Controller
+}
+
+func (m *Summary) add(l *LogLine) {
+	if l.Change == logOldest {
+		return
+	}
+	id, plain := [2]string{l.key}, !strings.HasPrefix(l.key, m.inquiry.store.Prefix)
+	if (l.IsEdit() || plain) && l.Thinned == 0 && !m.ByController(l) {
+		id[1] = writers.WithUser(l.User, l.By)
+		m.inquiry.Ask(l.subject, l.Event(), l.By)
+		if m.OnEdit != nil {
+			m.OnEdit(l)
+		}
+	}
+	if !l.IsBy(m.by) {
+		return
+	}
+	if m.groups[id] == nil {
+		m.groups[id] = &group{whole: newActivity(l, id[1] == "")}
+	}
+	m.groups[id].add(l)
+}
+
+// Read is Store.Log with a line for each burst of changes by a person or pipeline to an object, the oldest first. A line for
 // each object that controllers have changed follows, the busiest first.
-func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool, by writers.Names) (all []*Activity, stored bool, err error) {
+func (m *Summary) Read(ctx context.Context, s past.Selection, withStatus bool) (all []*Activity, stored bool, err error) {
+	o := m.inquiry.store
 	if len(o.Labels) == 0 { // a selector needs the values
 		s.Pick = past.PickActivity
 	}
-	groups, inquiry := make(map[[2]string]*group), o.NewInquiry()
-	byController := func(l *LogLine) bool { return inquiry.Judge(l.subject, l.Event(), l.By).Role() == writers.Controller }
 	stored, err = o.Log(ctx, s, withStatus, func(lines []*LogLine) error {
 		for _, l := range lines {
-			if l.Change == logOldest || len(by) > 0 && !by.Match(l.By...) {
-				continue
-			}
-			id := [2]string{l.key, writers.Text(l.By)}
-			plain := !strings.HasPrefix(l.key, o.Prefix)
-			if !l.IsEdit() && !plain || l.Thinned > 0 || byController(l) {
-				id[1] = ""
-			} else {
-				inquiry.Ask(l.subject, l.Event(), l.By)
-			}
-			if groups[id] == nil {
-				groups[id] = &group{whole: newActivity(l, id[1] == "")}
-			}
-			groups[id].add(l)
+			m.add(l)
 		}
 		return nil
 	})
 	if err == nil {
-		err = inquiry.Run(ctx)
+		err = m.inquiry.Run(ctx)
 	}
-	for _, g := range groups {
-		g.whole.Routine = !slices.ContainsFunc(g.samples, func(l *LogLine) bool { return !byController(l) })
+	for _, g := range m.groups {
+		g.whole.Routine = !slices.ContainsFunc(g.samples, func(l *LogLine) bool { return !m.ByController(l) })
 		if g.whole.Routine || len(g.bursts) > maxBursts {
 			all = append(all, g.whole)
 		} else {
@@ -77,7 +104,7 @@ func (o *Store) Summarize(ctx context.Context, s past.Selection, withStatus bool
 		return math.MinInt64
 	}
 	slices.SortFunc(all, func(a, b *Activity) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Key, b.Key))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.key, b.key))
 	})
 	return all, stored, err
 }
@@ -114,13 +141,16 @@ func (g *group) endsBurst(l *LogLine) bool {
 }
 
 func newActivity(first *LogLine, routine bool) *Activity {
-	a := &Activity{LogLine: *first, Key: first.key, Routine: routine}
+	a := &Activity{LogLine: *first, Routine: routine}
 	a.By, a.Fields, a.Thinned, a.ThinnedUntil = nil, nil, 0, 0
 	return a
 }
 
 func (a *Activity) add(l *LogLine) {
 	a.Changes += max(l.Thinned, 1)
+	if l.User != a.User {
+		a.User = audit.User{}
+	}
 	if at, err := time.Parse(time.RFC3339, l.Time); err == nil {
 		a.LastTime, a.Times = l.Time, append(a.Times, at.Unix())
 	}

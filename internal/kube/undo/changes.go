@@ -9,7 +9,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -22,15 +24,16 @@ type observer struct {
 	Request
 	cluster decide.Cluster
 
-	excluded []exclusion
-	changes  map[string]*decide.Change // by key
-	around   map[string]differences    // all differences by namespace; "" is the cluster
+	operation *operations.Operation
+	excluded  []exclusion
+	changes   map[string]*decide.Change // by key
+	around    map[string]differences    // all differences by namespace; "" is the cluster
 }
 
 func observe(ctx context.Context, store *objects.Store, r Request) (*observer, error) {
 	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
 	for _, stage := range []func(context.Context) error{
-		o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions,
+		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions,
 		o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
 	} {
 		if err := stage(ctx); err != nil {
@@ -39,6 +42,17 @@ func observe(ctx context.Context, store *objects.Store, r Request) (*observer, e
 	}
 	slices.SortFunc(o.cluster.Changes, func(a, b *decide.Change) int { return cmp.Compare(a.Key, b.Key) })
 	return o, nil
+}
+
+func (o *observer) readOperation(ctx context.Context) (err error) {
+	if o.Operation == 0 {
+		return nil
+	}
+	if o.operation, err = operations.Find(ctx, o.Store, o.Targets, o.Operation); err == nil {
+		first := o.operation.Writes[0]
+		o.Revision = cmp.Or(first.Since, first.Revision-1)
+	}
+	return err
 }
 
 // difference is a key that was written since the requested revision.
@@ -158,9 +172,12 @@ func (o *observer) compare(ctx context.Context, s past.Selection) (differences, 
 // readSelected reads the changes that the request names.
 func (o *observer) readSelected(ctx context.Context) (err error) {
 	var all differences
-	if len(o.Targets) == 0 {
+	switch {
+	case o.operation != nil:
+		all, err = o.compare(ctx, o.where(func(e *objects.Entry) bool { return o.operation.Wrote(e.Key) }))
+	case len(o.Targets) == 0:
 		all, err = o.changesIn(ctx, o.Namespace)
-	} else {
+	default:
 		all, err = o.compare(ctx, o.Targets.Selection())
 	}
 	if err != nil {
@@ -196,12 +213,12 @@ func (o *observer) checkNames(ctx context.Context, changed differences) error {
 
 // readReleases selects the objects that the changed releases of a namespace have outside it, such as ClusterRoles.
 func (o *observer) readReleases(ctx context.Context) error {
-	changed := make(map[decide.Release]bool)
+	changed := make(map[helm.Release]bool)
 	for _, c := range o.changes {
 		changed[c.Record()] = true
 	}
-	delete(changed, decide.Release{})
-	if len(changed) == 0 || len(o.Targets)+len(o.Labels) > 0 || o.AllNamespaces {
+	delete(changed, helm.Release{})
+	if len(changed) == 0 || len(o.Targets)+len(o.Labels) > 0 || o.AllNamespaces || o.operation != nil {
 		return nil
 	}
 	mentions := func(v *past.Version) bool { // spares decoding the cluster
@@ -212,7 +229,7 @@ func (o *observer) readReleases(ctx context.Context) error {
 		if o.changes[key] != nil || !mentions(d.earlier) && !mentions(d.latest) {
 			continue
 		}
-		if c := o.decode(d); changed[decide.ReleaseOf(c.Then.Fields)] || changed[decide.ReleaseOf(c.Now.Fields)] {
+		if c := o.decode(d); changed[helm.ReleaseOf(c.Then.Fields)] || changed[helm.ReleaseOf(c.Now.Fields)] {
 			o.add(c, true)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/writers"
@@ -28,7 +29,7 @@ func (o *observer) addLive(live *decide.Live) { o.cluster.Live = append(o.cluste
 // readLive reads the unchanged objects that decisions refer to.
 func (o *observer) readLive(ctx context.Context) error {
 	wanted := map[string]bool{"namespaces": true, "horizontalpodautoscalers.autoscaling": true}
-	definitions, releases := make(map[string]bool), make(map[decide.Release]bool)
+	definitions, releases := make(map[string]bool), make(map[helm.Release]bool)
 	for _, c := range o.changes {
 		if c.Routine || len(c.Edits) == 0 {
 			continue
@@ -44,11 +45,11 @@ func (o *observer) readLive(ctx context.Context) error {
 		if c.Moved() {
 			definitions[c.Resource.Name+"."+c.Resource.Group] = true
 		}
-		releases[decide.ReleaseOf(c.Newest())] = true
+		releases[helm.ReleaseOf(c.Newest())] = true
 	}
-	delete(releases, decide.Release{})
+	delete(releases, helm.Release{})
 	return o.each(ctx, o.where(func(e *objects.Entry) bool {
-		record := (&decide.Object{Namespace: e.Namespace, Name: e.Name}).Record()
+		record := helm.RecordOf(e.Namespace, e.Name)
 		return wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
 	}), 0, o.addLive)
 }

@@ -19,8 +19,19 @@ const (
 	maxValue = 60
 )
 
+// DiffLine is a line of a step's diff. Each part may be empty.
+type DiffLine struct{ Label, Removed, Added string }
+
+// Arrow returns what goes between Removed and Added.
+func (l DiffLine) Arrow() string {
+	if l.Removed == "" || l.Added == "" {
+		return ""
+	}
+	return " → "
+}
+
 // Diff returns what a step changes in its object, masked and safe to print.
-func (p *Plan) Diff(s *decide.Step) []string {
+func (p *Plan) Diff(s *decide.Step) []DiffLine {
 	if s.Action != decide.Revert {
 		return nil
 	}
@@ -29,58 +40,41 @@ func (p *Plan) Diff(s *decide.Step) []string {
 		current = served
 	}
 	if decide.Same(current, s.Target) {
-		return []string{"metadata.managedFields"}
+		return []DiffLine{{Label: "metadata.managedFields"}}
 	}
 	return describe(p.masker.Differences(s.Key, current, s.Target))
 }
 
 // describe returns a short diff of masked fields.
-func describe(fields []change.Field) (lines []string) {
+func describe(fields []change.Field) (lines []DiffLine) {
 	for _, f := range fields {
 		before, after := nested.String(f.Before), nested.String(f.After)
 		switch {
 		case f.Path == objects.LastAppliedPath && len(fields) > 1:
 		case strings.Contains(before, "\n") && strings.Contains(after, "\n"):
-			lines = append(append(lines, f.Path+":"), changedLines(before, after)...)
+			lines = append(append(lines, DiffLine{Label: f.Path + ":"}), changedLines(before, after)...)
 		default:
-			before, after = excerpts(decide.ValueText(f.Before), decide.ValueText(f.After))
-			lines = append(lines, f.Path+": "+before+" → "+after)
+			before, after = objects.Excerpts(decide.ValueText(f.Before), decide.ValueText(f.After), maxValue)
+			lines = append(lines, DiffLine{f.Path + ": ", before, after})
 		}
 	}
 	if len(lines) > maxLines+1 {
-		lines = append(lines[:maxLines], fmt.Sprintf("… %d more lines", len(lines)-maxLines))
+		lines = append(lines[:maxLines], DiffLine{Label: fmt.Sprintf("… %d more lines", len(lines)-maxLines)})
 	}
 	for i, line := range lines {
-		lines[i] = printable.Line(line)
+		lines[i] = DiffLine{printable.Line(line.Label), printable.Line(line.Removed), printable.Line(line.Added)}
 	}
 	return lines
 }
 
-// excerpts shortens two texts to the part where they begin to differ.
-func excerpts(a, b string) (string, string) {
-	const context = 20
-	x, y, common := []rune(a), []rune(b), 0
-	for common < min(len(x), len(y)) && x[common] == y[common] {
-		common++
-	}
-	if max(len(x), len(y)) > maxValue && common > context {
-		a, b = "…"+string(x[common-context:]), "…"+string(y[common-context:])
-	}
-	return shorten(a, maxValue), shorten(b, maxValue)
-}
-
-func shorten(text string, most int) string {
-	if runes := []rune(text); len(runes) > most {
-		return string(runes[:most]) + "…"
-	}
-	return text
-}
-
-func changedLines(before, after string) (lines []string) {
+func changedLines(before, after string) (lines []DiffLine) {
 	_, hunks, _ := strings.Cut(string(diff.Diff("a", []byte(before), "b", []byte(after))), "\n@@")
 	for line := range strings.SplitSeq(hunks, "\n") {
-		if strings.HasPrefix(line, "-") || strings.HasPrefix(line, "+") {
-			lines = append(lines, "  "+shorten(line, 2*maxValue))
+		switch line = objects.Shorten(line, 2*maxValue); {
+		case strings.HasPrefix(line, "-"):
+			lines = append(lines, DiffLine{Label: "  ", Removed: line})
+		case strings.HasPrefix(line, "+"):
+			lines = append(lines, DiffLine{Label: "  ", Added: line})
 		}
 	}
 	return lines

@@ -21,11 +21,12 @@ const maxRanges = 500
 // readEdits reads who has changed each object, and when.
 func (o *observer) readEdits(ctx context.Context) error {
 	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision, IgnoreStatus: true}, make(map[string]*decide.Change)
-	if len(o.By) > 0 { // any edit may be the one to go back to
+	selective := len(o.By) > 0 || o.operation != nil
+	if selective { // any edit may be the one to go back to
 		s.Pick = past.PickEdits
 	}
 	for key, c := range o.changes {
-		if !c.Routine && (len(o.By) > 0 || c.Differs() || c.Replaced()) {
+		if !c.Routine && (selective || c.Differs() || c.Replaced()) {
 			wanted[key], s.Ranges = c, append(s.Ranges, past.Key(key))
 		}
 	}
@@ -35,13 +36,18 @@ func (o *observer) readEdits(ctx context.Context) error {
 	if len(wanted) > maxRanges {
 		s.Ranges, s.Match = []past.Range{past.Prefix(o.Prefix)}, func(key []byte) bool { return wanted[string(key)] != nil }
 	}
+	users, err := o.Users(ctx, s)
+	if err != nil {
+		return err
+	}
 	managers := o.NewManagerHistory()
-	err := o.Versions(ctx, s, func(v *past.Version) error {
+	err = o.Versions(ctx, s, func(v *past.Version) error {
 		c := wanted[string(v.Key)]
 		_, line := managers.Describe(v)
 		uncompared := c.Then.Err != nil && len(line.Fields) == 0 // the version before it may be unreadable
 		if max(v.Revision, v.ThinnedUntil) > o.Revision && (line.IsEdit() || uncompared) {
-			addEdit(c, v, line)
+			line.User = users[v.Revision]
+			o.addEdit(c, v, line)
 		}
 		return nil
 	})
@@ -51,10 +57,10 @@ func (o *observer) readEdits(ctx context.Context) error {
 	return err
 }
 
-func addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
+func (o *observer) addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
 	e := decide.Edit{
 		Event: line.Event(), By: line.By, Revision: v.Revision, Time: objects.ParseTime(line.Time), Text: line.Describe(3),
-		Gap: v.Thinned > 0 || v.Unseen != 0,
+		Gap: v.Thinned > 0 || v.Unseen != 0, User: line.User, InOperation: o.operation != nil && o.operation.Has(v.Revision),
 	}
 	if len(v.Value) > 0 {
 		e.After.Version = retain(v)
@@ -72,7 +78,8 @@ func addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
 
 // continues reports whether two edits can be one. A lock may have thousands.
 func continues(a, b decide.Edit) bool {
-	return a.Event == writers.Changed && b.Event == writers.Changed && a.Gap == b.Gap && slices.Equal(a.By, b.By)
+	sameWriter := slices.Equal(a.By, b.By) && a.User == b.User && a.InOperation == b.InOperation
+	return a.Event == writers.Changed && b.Event == writers.Changed && a.Gap == b.Gap && sameWriter
 }
 
 // decodeEdits decodes each value once. Most are the earlier or the current one.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/writers"
@@ -31,6 +32,9 @@ type Request struct {
 	By       writers.Names // empty: all
 	Exclude  []string      // types, TYPE/NAME, and names of objects or writers
 	Include  []decide.Reason
+
+	// Operation, unless it is 0, is the revision of a write whose operation alone goes back. It replaces Revision and By.
+	Operation int64
 }
 
 // Plan is a decided plan that can be shown and applied.
@@ -39,6 +43,8 @@ type Plan struct {
 	Revision int64
 	Time     time.Time // of that revision; zero if it is unknown
 	Newest   int64     // the revision that it starts from
+
+	Operation *operations.Operation // nil unless one was requested
 
 	masker     *objects.Store          // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
@@ -56,12 +62,15 @@ func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	r = o.Request
 	p := &Plan{
-		Revision: r.Revision, Time: o.Time, masker: &objects.Store{Options: store.Options, Prefix: store.Prefix},
+		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &objects.Store{Options: store.Options, Prefix: store.Prefix},
 		served: make(map[*decide.Step]map[string]any),
 	}
 	p.Newest, _ = store.Revisions()
-	request := &decide.Request{Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, NotBy: r.Exclude, Include: r.Include}
+	request := &decide.Request{
+		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil, NotBy: r.Exclude, Include: r.Include,
+	}
 	if p.Plan, err = decide.New(request, &o.cluster); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -49,7 +48,7 @@ func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]we
 		slices.Sort(selection.Revisions)
 	}
 	managers := all.NewManagerHistory()
-	return changes, all.Versions(ctx, selection, func(v *past.Version) error {
+	err := all.Versions(ctx, selection, func(v *past.Version) error {
 		e := managers.Parse(v)
 		for _, c := range wanted[string(v.Key)] {
 			if c.Revision == v.Revision {
@@ -58,6 +57,10 @@ func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]we
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	return changes, nameUsers(ctx, all, changes)
 }
 
 // Watched describes an event that has just happened.
@@ -71,10 +74,12 @@ func Watched(o *objects.Store, ev *clientv3.Event) web.Change {
 	}
 	v.Time = time.Now()
 	e := o.ParseKey(&v)
-	if writeOf(o, e).Quiet {
-		return web.Change{Write: classify(o, e)}
+	if !writeOf(o, e).Quiet && o.Audit == nil {
+		return changeOf(o, e)
 	}
-	return changeOf(o, e)
+	w := classify(o, e)
+	w.Deferred = !w.Quiet // its request is not logged yet
+	return web.Change{Write: w}
 }
 
 func writeOf(o *objects.Store, e *objects.Entry) web.Write {
@@ -131,24 +136,9 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 
 // changeOf describes a version as keelson log does.
 func changeOf(o *objects.Store, e *objects.Entry) web.Change {
-	c := web.Change{Write: classify(o, e)}
-	line := o.LineOf(e)
-	if !c.StatusOnly {
+	w, line := classify(o, e), o.LineOf(e)
+	if !w.StatusOnly {
 		line.DropStatus()
 	}
-	c.At, c.After, c.Until = objects.ParseTime(line.Time), objects.ParseTime(line.After), objects.ParseTime(line.Until)
-	c.By, c.Text = strings.Join(line.By, ", "), line.Describe(3)
-	return c
-}
-
-// Activities returns the lines of keelson log --summary.
-func Activities(ctx context.Context, o *objects.Store, s past.Selection, by writers.Names) (found []web.Activity, err error) {
-	all, _, err := o.Summarize(ctx, s, true, by)
-	for _, a := range all {
-		c := web.Change{Write: writeOf(o, o.ParseKey(&past.Version{Key: []byte(a.Key), Revision: a.Revision, Unseen: a.Since}))}
-		c.At, c.After, c.Until = objects.ParseTime(a.Time), objects.ParseTime(a.After), objects.ParseTime(a.Until)
-		c.By, c.Text, c.Routine = strings.Join(a.By, ", "), a.Describe(3), a.Routine
-		found = append(found, web.Activity{Change: c, Times: a.Times})
-	}
-	return found, err
+	return withLine(w, line, line.Describe(3))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
 )
@@ -51,6 +52,12 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 			return nil, err
 		}
 	}
+	earlier := beforeEdit(o, versions[shown].Created, revision != 0)
+	for _, changes := range [][]web.Change{o.Changes, o.Contents, o.DeletedEarlier} {
+		if err := nameUsers(ctx, all, changes); err != nil {
+			return nil, err
+		}
+	}
 	text := shown
 	if versions[shown].Deleted {
 		text--
@@ -65,7 +72,9 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 			o.Text = fmt.Sprintf("# This value is damaged. The command restores revision %d, the last intact version.\n%s",
 				versions[restored].Revision, o.Text)
 		}
-		return o, err
+		if against = earlier; against == 0 || err != nil {
+			return o, err
+		}
 	}
 	other := versionAt(versions, against)
 	if other < 0 || versions[other].Deleted {
@@ -75,6 +84,22 @@ func Object(ctx context.Context, all *objects.Store, key string, revision, again
 	before, after, err := all.DiffTexts(all.Peek(&versions[other].Version), all.Peek(&versions[text].Version))
 	o.Before, o.After = string(before), string(after)
 	return o, err
+}
+
+// beforeEdit returns the revision to compare the shown version with: the previous one, or unless the reader has chosen
+// the version, the one before the latest change that is not known to be a controller's. It is 0 for a new or deleted object.
+func beforeEdit(o *web.Object, created int64, chosen bool) (previous int64) {
+	evidence := writers.NewEvidence()
+	for i, c := range o.Changes[:max(len(o.Changes)-1, 0)] { // the newest first
+		if o.Shown.Deleted || c.Revision > o.Shown.Revision || o.Changes[i+1].Revision < created {
+			continue
+		}
+		previous = cmp.Or(previous, o.Changes[i+1].Revision)
+		if chosen || !c.StatusOnly && evidence.Writer(c.By, new(writers.Subject)).Role() != writers.Controller {
+			return o.Changes[i+1].Revision
+		}
+	}
+	return previous
 }
 
 func versionAt(versions []*objects.Entry, revision int64) int {

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 const unknown = "unknown"
 
-// Names selects changes by the names of field managers. "unknown" selects those without one,
-// such as all deletions, and "kubectl" each of its commands.
+// Names selects changes by the names of field managers and users. "unknown" selects those with neither,
+// such as deletions, and "kubectl" each of its commands.
 type Names []string
 
 // Match reports whether a change with these managers is selected.
@@ -36,4 +37,21 @@ func (n Names) Match(managers ...string) bool {
 // Text names the managers of a change.
 func Text(managers []string) string {
 	return printable.Line(cmp.Or(strings.Join(managers, ","), unknown))
+}
+
+// MatchWrite is Match for a change whose user may be known.
+func (n Names) MatchWrite(user audit.User, managers []string) bool {
+	return n.Match(append(user.Names(), managers...)...)
+}
+
+// WithUser is Text for a change whose user may be known.
+func WithUser(user audit.User, managers []string) string {
+	switch name := printable.Line(user.String()); {
+	case name == "":
+		return Text(managers)
+	case len(managers) == 0:
+		return name
+	default:
+		return name + " (" + Text(managers) + ")"
+	}
 }

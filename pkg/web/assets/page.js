@@ -6,7 +6,7 @@ const search = document.getElementById("search");
 const help = document.getElementById("help");
 const state = document.getElementById("state");
 const main = () => document.getElementById("main");
-const lines = () => [...main().querySelectorAll(".list tbody tr, .changes li, .versions li")].filter((l) => l.querySelector("a"));
+const lines = () => [...main().querySelectorAll(".list tbody tr, .changes li, .versions li")].filter((l) => l.querySelector("a") && !l.closest("details:not([open])"));
 // The pages are in a directory with a random name, so all addresses are relative.
 const pageName = () => location.pathname.split("/").pop();
 let selected = -1;
@@ -30,6 +30,8 @@ async function show(url, keep) {
   const at = line && line.querySelector("a").href;
   document.title = page.title;
   document.querySelector("nav").replaceWith(page.querySelector("nav"));
+  document.getElementById("zone").replaceWith(page.getElementById("zone"));
+  for (const old of main().querySelectorAll("details")) page.getElementById(old.id)?.toggleAttribute("open", old.open);
   main().replaceWith(document.adoptNode(fresh));
   prepare();
   select(keep && at ? lines().findIndex((l) => l.querySelector("a").href === at) : -1);
@@ -124,7 +126,7 @@ addEventListener("keydown", (event) => {
     return;
   }
   const action = keys[event.key];
-  if (!action || (event.key === "Enter" && event.target.closest("a, button"))) return;
+  if (!action || (event.key === "Enter" && event.target.closest("a, button, summary"))) return;
   event.preventDefault();
   action();
 });
@@ -154,5 +156,8 @@ async function follow() {
 setInterval(() => follow().catch(lost), 2000);
 
 prepare();
+const zone = Intl.DateTimeFormat().resolvedOptions().timeZone + "|" + -new Date().getTimezoneOffset();
+document.cookie = `keelson-zone=${zone}; SameSite=Strict`;
+if (main().dataset.zone !== zone) show(location.href).catch(lost);
 if (pageName() === "") search.focus();
 localStorage.setItem("dir", new URL("./", location).pathname); // for resume.js

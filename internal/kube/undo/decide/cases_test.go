@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
@@ -25,7 +28,9 @@ import (
 //	encrypt OBJECT PROVIDER      make the newest version unreadable
 //	thin OBJECT                  likewise, as a full history does
 //	moment                       the revision to go back to
-//	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, exclude and include
+//	later [DURATION]             pause, and make the following writes within one second
+//	log                          list the operations since the moment
+//	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, op, exclude and include
 //	who                          list the verdicts of the last plan
 //	? MESSAGE                    ask the last plan about a refusal of the API server
 //
@@ -63,6 +68,8 @@ func play(t *testing.T, script string) string {
 			} else {
 				results = describe(plan)
 			}
+		case "log":
+			results = h.operations()
 		case "who":
 			for _, v := range plan.Writers {
 				results = append(results, strings.TrimSpace(fmt.Sprintf("%q %s %s", v.Writer, []string{"person", "doubtful", "controller"}[v.Role()], v.Where)))
@@ -93,6 +100,10 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 			store.Namespace, store.AllNamespaces = value, false
 		case "by":
 			r.By = append(r.By, value)
+		case "op": // counted from the moment
+			n, err := strconv.ParseInt(value, 10, 64)
+			testaid.Must(h.t, err)
+			r.Operation = h.moment + n
 		case "exclude":
 			r.Exclude = append(r.Exclude, value)
 		case "include":
@@ -104,9 +115,24 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 	return undo.New(h.t.Context(), store, r)
 }
 
+func (h *history) operations() (rows []string) {
+	report, err := operations.Read(h.t.Context(), &objects.Store{Reader: h, Prefix: "/"}, past.In(past.Prefix("/")), nil)
+	testaid.Must(h.t, err)
+	for _, op := range report.Operations {
+		if d, n := op.Describe(), op.Writes[0].Revision-h.moment; n > 0 {
+			rows = append(rows, strings.Join(append([]string{fmt.Sprint(n, " ", d.Headline)}, d.Details...), " | "))
+		}
+	}
+	return rows
+}
+
 func describe(p *undo.Plan) (lines []string) {
 	for _, s := range p.Steps {
-		details := slices.Concat([]string{fmt.Sprint(s.Action, " ", s.Title, " ", s.Cause.By)}, p.Diff(s), s.Notes)
+		details := []string{fmt.Sprint(s.Action, " ", s.Title, " ", s.Cause.By)}
+		for _, l := range p.Diff(s) {
+			details = append(details, l.Label+l.Removed+l.Arrow()+l.Added)
+		}
+		details = append(details, s.Notes...)
 		if s.Action == decide.Recreate && s.Target != nil {
 			for _, f := range change.Compare(s.Then.Fields, s.Target) {
 				details = append(details, "with "+f.Path+": "+decide.ValueText(f.After))

@@ -19,7 +19,12 @@ func (d *decider) causeOf(it *item, staying bool) Cause {
 	}
 	edits := prefer(it.Edits, func(e Edit) bool { return e.Event == event })
 	edits = prefer(edits, func(e Edit) bool { return (it.reasonToLeave(e.Event, e.By) != "") == staying })
+	edits = prefer(edits, func(e Edit) bool { return staying || it.requested(e) })
+	edits = prefer(edits, func(e Edit) bool { return !e.Before.Terminating() })
 	for _, e := range slices.Backward(edits) {
+		if !slices.Contains(c.Users, e.User) {
+			c.Users = slices.Insert(c.Users, 0, e.User)
+		}
 		c.Time, c.By = e.Time, append(c.By, it.writersOf(e)...)
 	}
 	slices.Sort(c.By)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 )
@@ -74,7 +75,7 @@ func (d *decider) decideUnknown(it *item) {
 	underKMS := func(s State) bool { return s.exists() && bytes.HasPrefix(s.Value, []byte("k8s:enc:kms:")) }
 	reason := it.reasonToLeave(writers.Changed, nil)
 	switch {
-	case it.Record() != Release{} && slices.ContainsFunc([]State{it.Then, it.Now}, underKMS): // no flag could help
+	case it.Record() != helm.Release{} && slices.ContainsFunc([]State{it.Then, it.Now}, underKMS): // no flag could help
 		d.leave(Encrypted, it, "Helm's history will not match the release's objects until its next upgrade or rollback")
 	case reason != "" && it.Now.exists():
 		d.leave(reason, it, "")

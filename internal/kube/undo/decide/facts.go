@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -101,6 +102,8 @@ type Change struct {
 type Edit struct {
 	Event         writers.Event
 	By            []string
+	User          audit.User
+	InOperation   bool // see Request.Operation
 	Revision      int64
 	Time          time.Time
 	Text          string // what its first write has changed, masked

@@ -21,12 +21,14 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// history is a past.Reader whose writes track field managers as an API server does. They are ten seconds apart.
+// history is a past.Reader whose writes track field managers as an API server does. They are ten seconds apart, unless it hurries.
 type history struct {
 	t        *testing.T
 	versions []*past.Version
 	objects  map[string]*stored
 	moment   int64
+	seconds  int
+	hurries  bool
 }
 
 type stored struct {
@@ -64,12 +66,19 @@ func (h *history) object(ref string) *stored {
 }
 
 func (h *history) now() time.Time {
-	return time.Date(2026, 1, 2, 3, 0, 10*len(h.versions), 0, time.UTC)
+	return time.Date(2026, 1, 2, 3, 0, h.seconds, 0, time.UTC)
 }
 
 func (h *history) do(verb, args string) {
-	if verb == "moment" {
+	switch verb {
+	case "moment":
 		h.moment = int64(len(h.versions))
+		return
+	case "later":
+		pause, err := time.ParseDuration(cmp.Or(args, "10s"))
+		testaid.Must(h.t, err)
+		h.seconds += int(pause.Seconds())
+		h.hurries = true
 		return
 	}
 	refs, text, _ := strings.Cut(args, " ")
@@ -193,6 +202,9 @@ func (h *history) store(o *stored) {
 		testaid.Must(h.t, err)
 	}
 	o.newest, h.versions = v, append(h.versions, v)
+	if !h.hurries {
+		h.seconds += 10
+	}
 }
 
 func (h *history) Revisions() (newest, compacted int64) { return int64(len(h.versions)), 0 }

@@ -2,7 +2,7 @@
 //
 // New takes these steps:
 //
-//  1. Apply the user's choice of objects and writers (select.go).
+//  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go).
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go), and a suspended sync (sync.go).
 //  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
@@ -19,6 +19,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/audit"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 )
 
@@ -28,6 +29,7 @@ type Request struct {
 	Time      time.Time     // of that revision; zero if it is unknown
 	Namespace string        // empty: all
 	By        writers.Names // empty: all
+	Operation bool          // only the edits that are InOperation
 	NotBy     writers.Names
 	Include   []Reason
 }
@@ -87,8 +89,9 @@ type Step struct {
 type Cause struct {
 	Event   string
 	By      []string
-	Manager string    // if no writer was recorded, the manager by which the event was judged
-	Time    time.Time // of the first write; zero if it is unknown
+	Users   []audit.User // of its writes, of which some may be unknown
+	Manager string       // if no writer was recorded, the manager by which the event was judged
+	Time    time.Time    // of the first write; zero if it is unknown
 }
 
 // Remark describes an object that still differs after the steps.

@@ -2,11 +2,11 @@ package decide
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -47,7 +47,7 @@ func (d *decider) newItem(c *Change) *item {
 		it.skip = Protected
 	case c.Excluded, d.NotBy.Match() && slices.ContainsFunc(c.Edits, func(e Edit) bool { return len(e.By) == 0 }):
 		it.skip = Excluded
-	case len(d.By) > 0:
+	case len(d.By) > 0, d.Operation:
 		it.attribute()
 	}
 	if it.Then.Terminating() { // its deletion was already decided
@@ -143,7 +143,9 @@ func (it *item) attribute() {
 			it.findConflict()
 			return
 		case len(by) == 0:
-			it.skip = Unattributed
+			if e.User.Name == "" && !e.Before.Terminating() {
+				it.skip = Unattributed
+			}
 			if !e.Before.Terminating() {
 				intact = e.Before
 			}
@@ -152,20 +154,11 @@ func (it *item) attribute() {
 }
 
 func (it *item) requested(e Edit) bool {
-	return it.request.By.Match(e.By...) || it.request.By.Match(it.writersOf(e)...)
-}
-
-func (it *item) findConflict() {
-	for _, e := range it.Edits {
-		if by := it.writersOf(e); !it.requested(e) && it.reasonToLeave(e.Event, by) == "" {
-			it.obstacle = fmt.Sprintf("conflict with a later change by %s at revision %d (%s)", writers.Text(by), e.Revision, e.Text)
-			return
-		}
-	}
+	return e.InOperation || it.request.By.MatchWrite(e.User, e.By) || it.request.By.MatchWrite(e.User, it.writersOf(e))
 }
 
 func (it *item) writersOf(e Edit) []string {
-	if len(e.By) == 0 && e.Event != writers.Deleted && it.Record() != (Release{}) {
+	if len(e.By) == 0 && e.Event != writers.Deleted && it.Record() != (helm.Release{}) {
 		return []string{"helm"}
 	}
 	return e.By

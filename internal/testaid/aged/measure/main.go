@@ -93,7 +93,7 @@ func (b bench) run(ctx context.Context, versions, rounds int) error {
 	fmt.Fprintf(os.Stdout, "| %d versions | time | CPU | %s |\n|---|---|---|---|---|\n", versions, columns)
 	for _, question := range []string{
 		"log -A --since=5s", "log -A --since=5m", "log -n " + aged.Namespace + " --since=1h", "log deploy/app-1 -n " + aged.Namespace,
-		"log -A --since=1h --summary", "log -n " + aged.Namespace + " --summary",
+		"log -A --since=1h --operations", "log -n " + aged.Namespace + " --operations",
 		"undo -n " + aged.Namespace + " --at=13h --dry-run --kubeconfig=/dev/null",
 		"undelete", "undelete ns/" + aged.Deleted, "undelete cm/app-0 -n " + aged.Namespace,
 		"diff -n " + aged.Namespace + " --at=12h", "top --writes", "web --listen=127.0.0.1:0",

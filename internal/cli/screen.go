@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/term"
+	"golang.org/x/text/width"
+)
+
+// Color is an ANSI color code. The zero value is the terminal's default.
+type Color string
+
+// The colors.
+const (
+	Bold    Color = "1"
+	Red     Color = "31"
+	BoldRed Color = "1;31"
+	Green   Color = "32"
+	Yellow  Color = "33"
+	Cyan    Color = "36"
+)
+
+// Paint prints a text, in color if w is a Terminal whose user wants colors.
+func Paint(w io.Writer, environ []string, color Color, text string) {
+	plain := slices.ContainsFunc(environ, func(v string) bool { return v == "TERM=dumb" || strings.HasPrefix(v, "NO_COLOR=") && v != "NO_COLOR=" })
+	if t, ok := w.(*Terminal); ok && color != "" && text != "" && !plain {
+		_, _ = io.WriteString(t.out, "\x1b["+string(color)+"m")
+		defer func() { _, _ = io.WriteString(t.out, "\x1b[0m") }()
+	}
+	_, _ = io.WriteString(w, text)
+}
+
+// Columns returns the width of a Terminal, and 120 for any other writer.
+func Columns(w io.Writer) int {
+	if t, ok := w.(*Terminal); ok {
+		w = t.out
+	}
+	if file, ok := w.(*os.File); ok {
+		if columns, _, err := term.GetSize(int(file.Fd())); err == nil && columns > 0 {
+			return columns
+		}
+	}
+	return 120
+}
+
+// Width returns how many columns a text takes.
+func Width(text string) (columns int) {
+	for _, r := range text {
+		columns++
+		if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide || kind == width.EastAsianFullwidth {
+			columns++
+		}
+	}
+	return columns
+}
+
+// Truncate cuts a text that is wider than columns.
+func Truncate(text string, columns int) string {
+	if Width(text) <= columns {
+		return text
+	}
+	for i, r := range text {
+		if columns -= Width(string(r)); columns < 1 {
+			return text[:i] + "…"
+		}
+	}
+	return text
+}

@@ -1,0 +1,133 @@
+// Package operations groups the writes of people and pipelines by the command that made them,
+// such as a Helm upgrade, a kubectl apply or the deletion of a namespace.
+//
+//	observe (read.go, warnings.go) ─▶ group (group.go) ─▶ explain (describe.go, fields.go)
+//
+// The revision of any of its writes identifies an operation. Package writers says who is a person.
+package operations
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past"
+)
+
+// Write is a write by a person or pipeline.
+type Write struct {
+	*objects.LogLine // without Fields
+
+	resource object.Resource
+	name     string // of the object, or the key
+	at       time.Time
+	record   helm.Release // if the object is its record
+	fields   []field
+}
+
+// Report has what happened in a period.
+type Report struct {
+	Operations []*Operation        // the oldest first
+	Activities []*objects.Activity // the same changes by object, followed by those of controllers
+}
+
+// Scope selects what the arguments of a command name. A namespace includes its own object, whose deletion explains the others.
+func Scope(o *objects.Store, what objects.Targets, named bool) past.Selection {
+	if !named && !o.AllNamespaces && !o.Raw {
+		what = append(slices.Clip(what), objects.KeyTarget(o.Prefix+"namespaces/"+o.Namespace))
+	}
+	return what.Selection()
+}
+
+// Read returns the selected changes. If by is set, it keeps the whole of each operation in which they had a part.
+func Read(ctx context.Context, o *objects.Store, s past.Selection, by writers.Names) (*Report, error) {
+	selected, wider := func(key string) bool { return s.Match == nil || s.Match([]byte(key)) }, s
+	if s.Match != nil { // the deletion of a definition explains that of its resources
+		definitions := []byte(o.Prefix + "apiextensions.k8s.io/customresourcedefinitions/")
+		wider.Match = func(key []byte) bool { return s.Match(key) || bytes.HasPrefix(key, definitions) }
+	}
+	var writes []*Write
+	summary := o.NewSummary(by)
+	summary.OnEdit = func(l *objects.LogLine) {
+		if selected(l.Key()) || l.Event() == writers.Deleted {
+			writes = append(writes, newWrite(o, *l))
+		}
+	}
+	activities, _, err := summary.Read(ctx, wider, true)
+	if err != nil {
+		return nil, err
+	}
+	all := group(slices.DeleteFunc(writes, func(w *Write) bool { return summary.ByController(w.LogLine) }))
+	all = slices.DeleteFunc(all, func(op *Operation) bool {
+		return !slices.ContainsFunc(op.Writes, func(w *Write) bool { return selected(w.Key()) }) ||
+			!slices.ContainsFunc(op.Writes, func(w *Write) bool { return w.IsBy(by) })
+	})
+	return &Report{all, slices.DeleteFunc(activities, func(a *objects.Activity) bool { return !selected(a.Key()) })}, nil
+}
+
+func newWrite(o *objects.Store, l objects.LogLine) *Write {
+	e := o.ParseKey(&past.Version{Key: []byte(l.Key())})
+	w := &Write{LogLine: &l, resource: e.Resource, name: cmp.Or(e.Name, e.Key), at: objects.ParseTime(l.Time), record: helm.RecordOf(e.Namespace, e.Name)}
+	for _, f := range l.Fields {
+		if !objects.InStatus(f.Path) && f.Path != objects.LastAppliedPath && l.Event() == writers.Changed {
+			w.fields = append(w.fields, fieldsOf(f.Path, f.Before, f.After)...)
+		}
+	}
+	l.Fields = nil // their values may be large
+	return w
+}
+
+// Find returns the operation among the targets that has the write at a revision. Without targets, it looks in the store's namespace.
+func Find(ctx context.Context, o *objects.Store, targets objects.Targets, revision int64) (*Operation, error) {
+	what, err := targets, error(nil)
+	if len(targets) == 0 {
+		if what, err = o.FindOrDefault(ctx, nil); err != nil {
+			return nil, err
+		}
+	}
+	s, err := around(ctx, o, Scope(o, what, len(targets) > 0), revision)
+	if err != nil {
+		return nil, err
+	}
+	report, err := Read(ctx, o, s, nil)
+	if err != nil {
+		return nil, err
+	}
+	for _, op := range report.Operations {
+		if !op.Has(revision) {
+			continue
+		}
+		if op.release == (helm.Release{}) || o.AllNamespaces || len(targets) > 0 {
+			return op, nil
+		}
+		cluster := *o // a release also has objects outside its namespace
+		cluster.AllNamespaces = true
+		return Find(ctx, &cluster, nil, revision)
+	}
+	if _, oldest := o.Revisions(); revision <= oldest {
+		return nil, objects.ErrNotStored.Errorf("revision %d is not stored: %s", revision, o.HistoryStart())
+	}
+	return nil, objects.ErrArgument.Errorf("no person or pipeline has changed the selected objects at revision %d", revision)
+}
+
+// around limits a selection to the period in which the operation of a revision can be.
+func around(ctx context.Context, o *objects.Store, s past.Selection, revision int64) (past.Selection, error) {
+	one := s
+	one.Revisions, one.Before = []int64{revision}, true
+	err := o.Versions(ctx, one, func(v *past.Version) error {
+		if v.Revision != revision || v.Time.IsZero() {
+			return nil
+		}
+		times := []time.Time{v.Time, objects.ParseTime(o.LineOf(o.ParseKey(v)).Time)} // by the clocks of keelson and the API server
+		slices.SortFunc(times, time.Time.Compare)
+		s.Since, s.Until = times[0].Add(-maxDuration), times[1].Add(maxDuration)
+		return nil
+	})
+	return s, err
+}
