@@ -29,39 +29,42 @@ func TestUndoIncidents(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		play func(incident)
+		row  string // of the summary
 	}{
 		// One command.
-		{"node-labels", incident.nodeLabels},
-		{"operators-secret", incident.operatorsSecret},
-		{"broken-webhook", incident.brokenWebhook},
-		{"webhook-namespace", incident.webhookNamespace},
-		{"webhook-deployment", incident.webhookDeployment},
-		{"api-upgrade", incident.apiUpgrade},
-		{"storage-upgrade", incident.storageUpgrade},
-		{"other-size", incident.otherSize},
-		{"storage-failover", incident.storageFailover},
-		{"storage-version", incident.storageVersion},
-		{"larger-disk", incident.largerDisk},
-		{"quota", incident.quota},
-		{"deleted-lock", incident.deletedLock},
-		{"adopted", incident.adopted},
+		{"node-labels", incident.nodeLabels, ""},
+		{"operators-secret", incident.operatorsSecret, ""},
+		{"broken-webhook", incident.brokenWebhook, ""},
+		{"webhook-namespace", incident.webhookNamespace, ""},
+		{"webhook-deployment", incident.webhookDeployment, ""},
+		{"api-upgrade", incident.apiUpgrade, ""},
+		{"storage-upgrade", incident.storageUpgrade, ""},
+		{"other-size", incident.otherSize, ""},
+		{"storage-failover", incident.storageFailover, ""},
+		{"storage-version", incident.storageVersion, ""},
+		{"larger-disk", incident.largerDisk, ""},
+		{"quota", incident.quota, ""},
+		{"deleted-lock", incident.deletedLock, ""},
+		{"adopted", incident.adopted, ""},
 		// Next steps.
-		{"stuck-namespace", incident.stuckNamespace},
-		{"replaced-claim", incident.replacedClaim},
-		{"database-again", incident.databaseAgain},
-		{"operator-removed", incident.operatorRemoved},
-		{"pruning-sync", incident.pruningSync},
-		{"erased-volume", incident.erasedVolume},
-		{"claim-in-use", incident.claimInUse},
-		{"webhook-deadlock", incident.webhookDeadlock},
-		{"outside", incident.outside},
-		{"forbidden", incident.forbidden},
+		{"stuck-namespace", incident.stuckNamespace, ""},
+		{"replaced-claim", incident.replacedClaim, ""},
+		{"database-again", incident.databaseAgain, ""},
+		{"operator-removed", incident.operatorRemoved, ""},
+		{"pruning-sync", incident.pruningSync, ""},
+		{"erased-volume", incident.erasedVolume, ""},
+		{"claim-in-use", incident.claimInUse, ""},
+		{"webhook-deadlock", incident.webhookDeadlock, ""},
+		{"outside", incident.outside, ""},
+		{"forbidden", incident.forbidden, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			i := incident{c, t, tt.name}
 			i.run("k create ns $NS; k create cm settings --from-literal=mode=good")
 			i.await("k get cm/kube-root-ca.crt sa/default")
+			i.run("touch ~/$NS.since")
 			tt.play(i)
+			i.wantScreen(i.run("cat ~/$NS.screen"), tt.row)
 		})
 	}
 }

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,12 +27,16 @@ type incident struct {
 func startForUndo(t *testing.T) *cluster {
 	c := startCluster(t, harness.Keelson)
 	c.startControllers(t)
+	c.defineShips(t)
+	return c
+}
+
+func (c *cluster) defineShips(t *testing.T) {
 	c.kubectl(t, crd, "apply", "-f", "-")
 	harness.Eventually(t, "the new resource is served", func() bool {
 		_, err := c.tryKubectl("", "get", "ships")
 		return err == nil
 	})
-	return c
 }
 
 func (c *cluster) newIncident(t *testing.T, namespace, applyFlags string) incident {
@@ -72,6 +77,10 @@ func (i incident) await(line string) {
 
 // undo returns the command that goes back to now.
 func (i incident) undo() string {
+	if since, err := os.OpenFile(filepath.Join(i.dir, i.namespace+".since"), os.O_WRONLY, 0); err == nil { // see keelson in functions.sh
+		_, err = since.WriteString(i.nextSecond().Format(time.RFC3339))
+		testaid.Must(i.t, errors.Join(err, since.Close()))
+	}
 	var now struct{ Header struct{ Revision int64 } }
 	testaid.Must(i.t, json.Unmarshal([]byte(i.etcdctl(i.t, "get", "none", "-w", "json")), &now))
 	return fmt.Sprint("keelson undo -n $NS --yes --revision=", now.Header.Revision)
@@ -151,6 +160,10 @@ func TestUndo(t *testing.T) {
 		testaid.Must(t, err)
 		at = changed.Add(-time.Second)
 		i.run(take("keelson undo --exclude")+" --dry-run", at.Format("15:04:05 JST ("), changed.Format("15:04:05\n"), "because of --exclude", "~revert")
+		row := i.row(i.run("keelson log -n shop --operations"), "ci changed")
+		for _, command := range []string{take("keelson log --operation"), take("keelson undo --operation") + " --dry-run"} {
+			i.run(strings.Replace(command, " --operation=48230", row, 1), "web -n shop", "~settings")
+		}
 		i.run(take("keelson undo deploy/web"), `image: "web:1.29" → "web:1.28"`, "~settings")
 		undo := take("keelson undo -n shop")
 		i.fails(undo, "recreate  configmap/settings", "add --yes")

@@ -46,6 +46,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/tenants.md":                     {"test/docs/tenants_test.go", "TestTenantsPage"},
 	"docs/tls.md":                         {"test/docs/tls_test.go", "TestTLSPage"},
 	"docs/web.md":                         {"test/docs/web_test.go", "TestWebPage"},
+	"docs/audit.md":                       {"test/apiserver/operations_test.go", "TestAudit"},
 	"docs/undo.md":                        {"test/apiserver/undo_test.go", "TestUndo"},
 	"docs/purge.md":                       {"test/docs/purge_test.go", "TestPurgePage"},
 	"docs/undelete.md":                    {"test/docs/undelete_test.go", "TestUndeletePage"},

@@ -77,3 +77,23 @@ operator() {
 	k create deploy keeper --image=keeper:1
 	k set serviceaccount deploy/keeper keeper
 }
+
+# as USER COMMAND runs a command with the user's own login.
+as() { KUBECONFIG=$HOME/$1.kubeconfig "${@:2}"; }
+
+# login USER TOKEN
+login() {
+	cp "$KUBECONFIG" "$HOME/$1.kubeconfig"
+	as "$1" kubectl config set-credentials "$1" --token="$2"
+	as "$1" kubectl config set-context --current --user="$1"
+}
+
+helm() { "${KEELSON_HELM:?}" -n "$NS" "$@"; }
+
+# If a test has asked for it, the first undo saves the screen that its user would have read before.
+keelson() {
+	if [ "$1" = undo ] && [ -e "$HOME/$NS.since" ] && [ ! -e "$HOME/$NS.screen" ]; then
+		command keelson log -A --operations --since="$(cat "$HOME/$NS.since")" >"$HOME/$NS.screen"
+	fi
+	command keelson "$@"
+}
