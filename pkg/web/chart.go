@@ -65,7 +65,7 @@ func chartOf(t *Timeline, zone *time.Location) *chart {
 	}
 	// The bars have fixed boundaries, so that they stay in place as time passes.
 	c := &chart{width: roundStep(to-from, maxBars)}
-	c.from = min(from/c.width-1, to/c.width-maxBars/2) * c.width
+	c.from = min(from/c.width-1, to/c.width-maxBars/4) * c.width
 	c.Bars = make([]bar, (to-c.from)/c.width+2)
 	c.count(t)
 	c.label(t, zone)

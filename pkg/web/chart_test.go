@@ -13,7 +13,7 @@ func TestChart(t *testing.T) {
 		span   time.Duration
 		want   string
 	}{
-		{"", 0, "1 s: 10:00:30 10:00:40 10:00:50 10:01:00; back to 10:01:00"},
+		{"", 0, "1 s: 10:00:50 10:01:00; back to 10:01:00"},
 		{"../x|x", time.Hour, "60 s: 10:20 10:40 11:00; back to 10:01:00"},
 		{"Unknown/Here|345", 20 * time.Hour, "20 min: 18:00 00:00 06:00 12:00; back to 15:46:00"},
 		{"UTC|0", 7 * 24 * time.Hour, "3 h: Jan 3 Jan 5 Jan 7 Jan 9; back to 10:01:00"},

@@ -57,7 +57,7 @@ func TestBrowser(t *testing.T) {
 	b.value("location.assign('changes?namespace=shop&since=" + began.In(zone).Format(time.DateTime) + "')")
 	b.shows(".operations", "helm upgraded", "~helm installed")
 	b.click("//li[contains(b, 'quota')]//a[.='undo from here']")
-	b.shows(".plan", "Back to revision", "configmap/settings -n shop (deleted by alice at", "spec.replicas: 6 → 2", created.In(zone).Format("at 15:04:05"))
+	b.shows(".plan", "Back to revision", "configmap/settings -n shop\n(deleted by alice at", "spec.replicas: 6 → 2", created.In(zone).Format("at 15:04:05"))
 	b.inEachLook("plan", func() {
 		if colors := b.value("new Set(['delete', 'revert', 'recreate'].map((s) => getComputedStyle($('.plan span.' + s)).color)).size"); colors != "3" {
 			t.Errorf("three actions have %s colors", colors)

@@ -114,7 +114,7 @@ func (b *browser) inEachLook(page string, check func()) {
 	for _, look := range []struct {
 		name, scheme  string
 		width, height int
-	}{{"phone", "light", 375, 1700}, {"dark", "dark", 1280, 950}, {"light", "light", 1280, 950}} {
+	}{{"phone", "light", 375, 1700}, {"dark", "dark", 1280, 1070}, {"light", "light", 1280, 1070}} {
 		b.emulate("setDeviceMetricsOverride", params{"width": look.width, "height": look.height, "deviceScaleFactor": 1, "mobile": false})
 		b.emulate("setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": look.scheme}}})
 		const cutOff = "[...document.querySelectorAll('main *')].filter((e) => e.getBoundingClientRect().right > innerWidth).map((e) => e.outerHTML)"

@@ -268,6 +268,11 @@ func (l *LogLine) date(e *Entry, at time.Time) {
 	}
 }
 
+// SortFields orders the fields by their paths.
+func (l *LogLine) SortFields(compare func(a, b string) int) {
+	slices.SortStableFunc(l.Fields, func(a, b logField) int { return compare(a.Path, b.Path) })
+}
+
 // DropStatus removes the fields of the status, and reports whether the line still says
 // anything.
 func (l *LogLine) DropStatus() bool {

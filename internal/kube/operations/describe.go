@@ -48,7 +48,7 @@ func (op *Operation) Objects() (all []*Object) {
 	}
 	weights := make(map[*Object]weight)
 	for _, o := range all {
-		slices.SortStableFunc(o.fields, func(a, b field) int { return cmp.Compare(a.weight(), b.weight()) })
+		slices.SortStableFunc(o.fields, func(a, b field) int { return ComparePaths(a.path, b.path) })
 		weights[o] = o.weight()
 	}
 	slices.SortStableFunc(all, func(a, b *Object) int {

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"regexp"
@@ -134,4 +135,9 @@ func (f field) weight() weight {
 		return replicas
 	}
 	return setting
+}
+
+// ComparePaths sorts the most telling field first.
+func ComparePaths(a, b string) int {
+	return cmp.Compare(field{path: a}.weight(), field{path: b}.weight())
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -139,6 +140,7 @@ func changeOf(o *objects.Store, e *objects.Entry) web.Change {
 	w, line := classify(o, e), o.LineOf(e)
 	if !w.StatusOnly {
 		line.DropStatus()
+		line.SortFields(operations.ComparePaths)
 	}
 	return withLine(w, line, line.Describe(3))
 }
