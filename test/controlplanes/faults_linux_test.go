@@ -148,7 +148,7 @@ func (r *rig) strike(s strike) {
 		others.Go(n.followStatus)
 	}
 	others.Wait()
-	together(r.nodes, "keelson status --timeout=1s", "~migration")
+	together(r.nodes, "keelson status --timeout=1s", "~migration has")
 }
 
 // watch reports true when the command prints a text, and false when it has exited.

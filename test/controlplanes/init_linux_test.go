@@ -63,6 +63,7 @@ func runInit(dir string) {
 		must(syscall.Mount(dir+path, path, "", syscall.MS_BIND, ""))
 	}
 	must(syscall.Mount("proc", "/proc", "proc", 0, ""))
+	must(syscall.Mount("shm", "/dev/shm", "tmpfs", 0, ""))
 	must(syscall.Sethostname([]byte(filepath.Base(dir))))
 	must(os.WriteFile("/run/booted", nil, 0o600))
 
@@ -72,10 +73,11 @@ func runInit(dir string) {
 	go supervise("k3s-api", syscall.SIGKILL, unit("k3s", k3sAPI))
 	go supervise("k3s-alarms", syscall.SIGKILL, unit("k3s", k3sAlarms))
 	supervise("keelson", syscall.SIGTERM, unit("keelson", func() []string {
+		command := "setpriv --reuid=keelson --regid=keelson --clear-groups keelson --config-file=/etc/keelson/keelson.yaml"
 		if exists("/etc/keelson-is-broken") {
-			return []string{"false"}
+			command += " --listen-metrics-urls=http://127.0.0.1:1"
 		}
-		return strings.Fields("setpriv --reuid=keelson --regid=keelson --clear-groups keelson --config-file=/etc/keelson/keelson.yaml")
+		return strings.Fields(command)
 	}))
 }
 

@@ -55,6 +55,19 @@ func (l *load) move(to string) {
 	l.check(to)
 }
 
+// moveInTurn starts on the first node, and continues as keelson status on the last one advises.
+func (l *load) moveInTurn(to, command string) {
+	var first sync.WaitGroup
+	first.Go(func() { l.nodes[0].says(moveTo[to], "The cluster runs on "+to+" after") })
+	harness.Eventually(l.t, "status names the missing nodes", func() bool {
+		out, _ := l.nodes[2].try(status)
+		return strings.Contains(out, "run "+command+" on cp2, cp3.")
+	})
+	together(l.nodes[1:], command+" --yes", "The cluster runs on "+to+" after", "~cannot check")
+	first.Wait()
+	l.check(to)
+}
+
 // awaitHealth waits until keelson status finds no problem on any node.
 func (r *rig) awaitHealth() {
 	var out string
@@ -78,10 +91,13 @@ func TestMove(t *testing.T) {
 		l, first := r.startLoad(), r.nodes[0]
 		first.says("keelson migrate --dry-run", "cp1, cp2, cp3", "Nothing was changed")
 		settings := first.run("cat /etc/keelson/*")
-		l.move("keelson")
+		first.says(status, "runs on etcd", "~start it")
+		first.run("echo 'The import or restore into this directory has not ended. Run it again.' >/var/lib/keelson/keelson.db") // as a power cut leaves it
+		l.moveInTurn("keelson", "keelson migrate")
 		r.awaitHealth()
 		first.says(moveTo["keelson"], "already runs on keelson")
-		l.move("etcd")
+		l.moveInTurn("etcd", "keelson migrate --back")
+		first.says(status, "runs on etcd", "~start it")
 		first.checkNewEtcdMember()
 		if now := first.run("cat /etc/keelson/*"); now != settings {
 			t.Errorf("the way back leaves the settings\n%s", now)
@@ -191,6 +207,7 @@ func TestRefusals(t *testing.T) {
 			{"echo 'quota-backend-bytes: 1000' >>" + config, "sed -i '$d'" + config, "quota-backend-bytes: 1GiB"},
 			{"echo 'lazy-sync: 1m' >>" + config, "sed -i '$d'" + config, "lazy-sync"},
 			{"mount -t tmpfs -o size=64k none /var/lib/keelson", "umount /var/lib/keelson", "free"},
+			{"sed -i s/127.0.0.1/10.0.0.1/" + config, "sed -i s/10.0.0.1/127.0.0.1/" + config, "cannot listen on http://10.0.0.1:2381"},
 			{"touch /etc/keelson/token", "mv /etc/keelson/token /var", "move it away"},
 			{"kubectl label node cp1 node-role.kubernetes.io/control-plane-", "kubectl label node cp1 node-role.kubernetes.io/control-plane=", "3 members"},
 		} {
@@ -209,7 +226,10 @@ func TestRefusals(t *testing.T) {
 
 		for _, broken := range [][]*node{r.nodes, {last}} { // in the second round, the others begin the shared backup
 			together(broken, "touch /etc/keelson-is-broken")
-			together(r.nodes, migrate+" --timeout="+patience.String(), "This node runs on etcd")
+			together(r.nodes, migrate+" >/run/said 2>&1 || cat /run/said", "This node runs on etcd", "~keelson: the migration has not", "~has not left it")
+			if len(broken) == 1 {
+				last.says("cat /run/said", "cannot start on this node", "permission denied")
+			}
 			together(broken, "rm /etc/keelson-is-broken")
 			l.check("etcd")
 		}

@@ -3,8 +3,10 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -15,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -69,6 +72,9 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
 		Revision: func(ctx context.Context) (int64, error) {
 			s, err := state(ctx)
+			if errors.Is(err, layout.ErrImporting) {
+				return 0, nil
+			}
 			return s.Revision, err
 		},
 		IsBlank: func(ctx context.Context) bool {
@@ -99,8 +105,28 @@ func checkSettings(service *installed.Service, added [][2]string) error {
 	if err == nil {
 		err = flags.Config.Load(flags.Flags, service.Environ)
 	}
+	if server := flags.Config.Server; err == nil {
+		err = checkAddresses(slices.Concat(server.ListenClientURLs, server.ListenClientHTTPURLs, server.ListenMetricsURLs))
+	}
 	if err != nil {
 		return fmt.Errorf("keelson's settings do not suit a node of a cluster: %s", err.Error())
+	}
+	return nil
+}
+
+// checkAddresses finds settings that were copied from another node. It cannot check the ports, which etcd may still have.
+func checkAddresses(urls []string) error {
+	for _, url := range urls {
+		u, err := endpoint.ParseURL(url)
+		if err != nil || u.Network() != "tcp" {
+			continue
+		}
+		host, _, _ := net.SplitHostPort(u.Address)
+		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			return fmt.Errorf("this machine cannot listen on %s: %w", url, err)
+		}
+		_ = l.Close()
 	}
 	return nil
 }

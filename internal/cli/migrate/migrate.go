@@ -113,11 +113,14 @@ func run(cmd *cobra.Command, o options) error {
 func printPlan(cmd *cobra.Command, p *switchover.Plan) {
 	if p.Unfinished {
 		cli.Printf(cmd, "An earlier migration was interrupted.")
-	}
-	if nodes := p.Nodes(); nodes != nil && !p.Unfinished {
+	} else if nodes := p.Nodes(); nodes != nil {
 		cli.Printf(cmd, "The control plane nodes are %s. Run this command on each: all follow the same plan.", strings.Join(nodes, ", "))
 	}
-	cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
+	if p.Unfinished && p.Nodes() != nil { // the others may have decided meanwhile
+		cli.Printf(cmd, "The plan:")
+	} else {
+		cli.Printf(cmd, "The cluster has %s of data in %s. The plan:", printable.Bytes(p.Bytes), p.Datastore(p.OnKeelson))
+	}
 	for i, step := range p.Steps() {
 		cli.Printf(cmd, "  %d. %s", i+1, step.Text)
 	}

@@ -14,16 +14,28 @@ import (
 // addMigration reports an unfinished migration on the machine with this root. The server cannot,
 // because only root may read the journal, and because the migration may have stopped it.
 func addMigration(ctx context.Context, r *health.Report, root fs.FS) {
-	switch p, err := switchover.ReadProgress(ctx, root); {
-	case err != nil:
+	serving := slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.Serving })
+	p, err := switchover.ReadProgress(ctx, root, serving)
+	if err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("Cannot check whether keelson migrate has finished (%v).", err))
-	case p == nil:
-	case p.Step != "":
+	}
+	if p == nil {
+		return
+	}
+	switch {
+	case p.Pending != nil:
 		r.Verdict = health.Unhealthy
-		if p.Local { // the advice for a stopped server or a CORRUPT alarm would do harm
+		if p.Local || p.OnEtcd { // the advice for a stopped server or a CORRUPT alarm would do harm
 			r.Problems = nil
 		}
 		r.Problems = slices.Insert(r.Problems, 0, clusterMigration(p))
+	case p.OnEtcd && serving:
+	case p.OnEtcd:
+		r.Problems = []health.Problem{{
+			Code: "runs-on-etcd",
+			Text: "keelson does not answer, and Kubernetes on this node runs on etcd. Nothing is left to finish.",
+			Next: "To move to keelson, run keelson migrate on every control plane node.",
+		}}
 	default:
 		r.Verdict = health.Unhealthy
 		r.Problems = append(r.Problems, health.Problem{
@@ -38,6 +50,13 @@ func clusterMigration(p *switchover.Progress) health.Problem {
 	command := "keelson migrate"
 	if p.Back {
 		command += " --back"
+	}
+	if p.Step == "" {
+		return health.Problem{
+			Code: "migration-waiting",
+			Text: "A migration is waiting for the other nodes, and has changed nothing.",
+			Next: fmt.Sprintf("To begin, run %s on %s.", command, strings.Join(p.Pending, ", ")),
+		}
 	}
 	return health.Problem{
 		Code: "migration-unfinished",

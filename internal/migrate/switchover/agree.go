@@ -64,7 +64,8 @@ type clusterMove struct {
 
 	MemberIDs map[string]uint64 // by peer URL, when this node finished; a node that is replaced never will
 
-	leads bool // this node was the leader of etcd at the fence
+	leads   bool         // this node was the leader of etcd at the fence
+	stopped map[int]bool // the members whose etcd this command has seen stopped
 }
 
 func (m *clusterMove) fence(node int) alarm      { return newAlarm(m.ID, "fence", node) }
@@ -146,6 +147,17 @@ func (m *clusterMove) decideBack(v view, giveUp bool) action {
 		return actSeal
 	}
 	return actWait
+}
+
+// returned notes what the peers run, and names those that run etcd again, and so have given up.
+func (m *clusterMove) returned(peers []program) []string {
+	if m.stopped == nil {
+		m.stopped = make(map[int]bool)
+	}
+	for i, p := range peers {
+		m.stopped[i] = m.stopped[i] || p != runsEtcd
+	}
+	return m.names(func(i int) bool { return m.stopped[i] && peers[i] == runsEtcd })
 }
 
 // awaited names the nodes that hold up the decision.

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/startup"
 )
 
 // stopSkew is how much longer another kubelet may need to stop its pods. A peer that runs etcd after that has given up.
@@ -39,7 +40,7 @@ func (c cluster) plan() []Step {
 	switch {
 	case !c.Unfinished:
 		return slices.Concat([]Step{{Text: gatherText}}, c.prepareSteps(), []Step{{Text: agreeText}}, c.finishSteps(c.toKeelson))
-	case c.Stage == stageDecided:
+	case c.Stage == stageDecided, c.Stage == stageBegun && !c.Back:
 		return c.finishSteps(c.OnKeelson)
 	}
 	return []Step{{Text: agreeText}, {Text: "start the API on that datastore"}}
@@ -80,14 +81,16 @@ func (c cluster) run(ctx context.Context, announce func(string)) error {
 			return err
 		}
 		patience = stopSkew
-		failure = c.prepare(ctx, announce)
+		if failure = c.prepare(ctx, announce); ctx.Err() != nil {
+			failure = errInterrupted
+		}
 	case c.Stage == stageBegun || c.Back == c.toKeelson:
 		failure = errors.New("the interrupted migration was canceled")
 	}
 	var err error
 	if c.Stage != stageDecided {
 		announce(agreeText)
-		failure, err = c.agree(ctx, failure, patience)
+		failure, err = c.agree(ctx, failure, patience, announce)
 	}
 	if err == nil {
 		err = runSteps(context.WithoutCancel(ctx), c.finishSteps(c.OnKeelson), announce)
@@ -151,6 +154,8 @@ func (c cluster) stopEtcd(ctx context.Context) error {
 	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
 		return err
 	}
+	peers, _ := c.probePeers(ctx) // this only saves time
+	c.returned(peers)
 	return c.retireOld()
 }
 
@@ -165,18 +170,28 @@ func (c cluster) awaitFollowers(ctx context.Context) {
 }
 
 // agree records the outcome. It gives up the move if failure is set or a wait is too long, and returns that reason.
-func (c cluster) agree(ctx context.Context, failure error, patience time.Duration) (reason, _ error) {
+func (c cluster) agree(ctx context.Context, failure error, patience time.Duration, announce func(string)) (reason, _ error) {
 	lasting := context.WithoutCancel(ctx)
 	if !c.Back && c.Stage == stageBegun { // this node's keelson has no copy to ask
 		c.Stage = stageDecided
 		return failure, c.record(false, true)
 	}
 	failure = cmp.Or(failure, c.systemctl(lasting, "start --no-block keelson"))
-	began := time.Now()
+	began, told := time.Now(), false
 	err := repeat(lasting, c.Timeout+2*answerTimeout, pollInterval, "a majority of keelson's nodes", func() error {
 		v, err := c.observe(lasting)
 		waited := time.Since(began)
 		missing := fmt.Errorf("the migration has not advanced on %s", strings.Join(c.awaited(v), ", "))
+		if waited > requestTimeout && failure == nil && !told {
+			told = true
+			announce(fmt.Sprintf("  %v; Ctrl-C returns to %s", missing, c.Datastore(c.Back)))
+		}
+		if note := startup.Read(c.socket()); !c.Back && note.Failed.After(began) {
+			failure = cmp.Or(failure, fmt.Errorf("keelson cannot start on this node: %s", note.Failure))
+		}
+		if names := c.returned(v.peers); len(names) > 0 {
+			failure = cmp.Or(failure, fmt.Errorf("%s has returned to etcd, and its command says why", names[0]))
+		}
 		if i := slices.Index(v.peers, runsEtcd); i >= 0 && waited > patience {
 			failure = cmp.Or(failure, fmt.Errorf("%s has returned to etcd, or has not left it", c.Members[i].Name))
 		}
@@ -184,7 +199,7 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 			failure = cmp.Or(failure, missing)
 		}
 		if ctx.Err() != nil {
-			failure = cmp.Or(failure, errors.New("interrupted"))
+			failure = cmp.Or(failure, errInterrupted)
 		}
 		next := c.decide(v, failure != nil)
 		if next == actUseEtcd || next == actUseKeelson {

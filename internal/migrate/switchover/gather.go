@@ -83,9 +83,14 @@ func (c cluster) terms() (string, error) {
 	return fmt.Sprintf("%.16s %s", fingerprint, c.Version), err
 }
 
+// absent names the nodes on which no command waits.
+func (m *clusterMove) absent(keys map[string]string) []string {
+	return m.names(func(i int) bool { return keys[keyReady+m.Members[i].Name] == "" })
+}
+
 // matchOffers returns the ID of a move that all nodes are ready for.
 func (m *clusterMove) matchOffers(keys map[string]string, terms string) (id string, _ error) {
-	if absent := m.names(func(i int) bool { return keys[keyReady+m.Members[i].Name] == "" }); len(absent) > 0 {
+	if absent := m.absent(keys); len(absent) > 0 {
 		return "", fmt.Errorf("this command is not running on %s", strings.Join(absent, ", "))
 	}
 	_, version, _ := strings.Cut(terms, " ")

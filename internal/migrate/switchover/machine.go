@@ -86,8 +86,10 @@ func repeat(ctx context.Context, limit, pause time.Duration, what string, try fu
 			return fmt.Errorf("waited %v for %s: %w", limit, what, err)
 		}
 	}
-	return ctx.Err()
+	return errInterrupted
 }
+
+var errInterrupted = errors.New("interrupted")
 
 func (p *Plan) apiServer() string {
 	if p.Cluster == nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -44,6 +45,9 @@ func (m Marker) Write(dir string) error {
 
 // ErrRestoring means that the restore of a node was interrupted.
 var ErrRestoring = fmt.Errorf("%w: a restore into this directory was interrupted: run it again", eventlog.ErrCorrupt)
+
+// ErrImporting means that an import was interrupted, and has left no database.
+var ErrImporting = advice.Hint(fmt.Errorf("%w: an import or restore into this directory was cut off", eventlog.ErrCorrupt), ": run it again")
 
 // Check returns an eventlog.ErrCorrupt if the database in dir must not be used. hasRaft says
 // whether dir has a node's identity.

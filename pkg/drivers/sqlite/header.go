@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -40,7 +41,7 @@ func checkFile(path string) error {
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return err
 	case string(header[:n]) == cutOff, string(header[:n]) == begun:
-		return advice.Hint(fmt.Errorf("%w: an import or restore into this directory was cut off", eventlog.ErrCorrupt), ": run it again")
+		return layout.ErrImporting
 	case strings.HasPrefix(string(header[:n]), sqlitefile.Repairing):
 		return advice.Hint(fmt.Errorf("%w: a repair was interrupted", eventlog.ErrCorrupt), "; to finish it, run: %s", remedy.RepairCommand(path))
 	case header == [100]byte{}:
