@@ -126,3 +126,18 @@ func TestEvidenceInLongHistory(t *testing.T) {
 		t.Errorf("only ci is a pipeline, but got:\n%s\n%s", plan, people)
 	}
 }
+
+// A long history abridges the edits of a busy object, which a busy pipeline's rows must not show.
+func TestOperationsOfBusyPipeline(t *testing.T) {
+	t.Parallel()
+	server := clitest.NewServer(t, "--history-retention=1h")
+	s := &clitest.Store{T: t, Client: clitest.Connect(t, server.Endpoint)}
+	for n := range 9 {
+		s.Set(fmt.Sprint("/registry/pods/default/large-", n), strings.Repeat("x", 1<<20))
+	}
+	for n := range 30 {
+		metadata := fmt.Sprintf(`"managedFields":[{"manager":"helm","time":%q}],`, time.Now().Add(time.Duration(n+1)*time.Minute).Format(time.RFC3339))
+		s.Object("/registry/configmaps/default/app", "v1", "ConfigMap", metadata, fmt.Sprintf(`,"data":{"n":"%d"}`, n))
+	}
+	prints(t, clitest.ExitOK, "log --operations --from="+server.Endpoint, "data.n 24 → 25\n")
+}

@@ -220,6 +220,9 @@ func (l *LogLine) Event() writers.Event {
 // Key returns the key that was written.
 func (l *LogLine) Key() string { return l.key }
 
+// IsBrief reports whether the version came without its values.
+func (l *LogLine) IsBrief() bool { return l.brief }
+
 // Removes reports whether the key is gone afterwards.
 func (l *LogLine) Removes() bool { return l.Change == logDeleted }
 

@@ -10,6 +10,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -63,12 +64,42 @@ func Read(ctx context.Context, o *objects.Store, s past.Selection, by writers.Na
 	if err != nil {
 		return nil, err
 	}
-	all := group(slices.DeleteFunc(writes, func(w *Write) bool { return summary.ByController(w.LogLine) }))
-	all = slices.DeleteFunc(all, func(op *Operation) bool {
+	writes = slices.DeleteFunc(writes, func(w *Write) bool { return summary.ByController(w.LogLine) })
+	if err := complete(ctx, *o, writes); err != nil {
+		return nil, err
+	}
+	all := slices.DeleteFunc(group(writes), func(op *Operation) bool {
 		return !slices.ContainsFunc(op.Writes, func(w *Write) bool { return selected(w.Key()) }) ||
 			!slices.ContainsFunc(op.Writes, func(w *Write) bool { return w.IsBy(by) })
 	})
 	return &Report{all, slices.DeleteFunc(activities, func(a *objects.Activity) bool { return !selected(a.Key()) })}, nil
+}
+
+// complete reads the values of the newest writes that a long history has sent in brief, because their object is busy.
+func complete(ctx context.Context, o objects.Store, writes []*Write) error {
+	const most = 1000
+	var s past.Selection
+	brief := make(map[int64]*Write)
+	for _, w := range slices.Backward(writes) {
+		if w.IsBrief() && len(brief) < most {
+			brief[w.Revision] = w
+			s.Ranges = append(s.Ranges, past.Key(w.Key()))
+		}
+	}
+	if len(brief) == 0 {
+		return nil
+	}
+	s.Revisions, o.Audit = slices.Sorted(maps.Keys(brief)), nil
+	_, err := o.Log(ctx, s, true, func(lines []*objects.LogLine) error {
+		for _, l := range lines {
+			if w := brief[l.Revision]; w != nil && w.Key() == l.Key() {
+				l.User = w.User
+				*w = *newWrite(&o, *l)
+			}
+		}
+		return nil
+	})
+	return err
 }
 
 func newWrite(o *objects.Store, l objects.LogLine) *Write {
