@@ -121,6 +121,10 @@ func TestAudit(t *testing.T) {
 		out = i.run(undo + i.row(screen, text))
 	}
 	i.wantState(before, out)
+
+	i.await("k get pod/db-0")
+	i.pause()
+	i.run("as alice k delete pod/db-0; "+log+" --operations --by=alice", "deleted pod shop/db-0\n")
 }
 
 // oneRow checks that a command makes one row, which goes back.
@@ -151,6 +155,7 @@ func TestOperations(t *testing.T) {
 	i.pause()
 	i.oneRow("k apply -f $DATA/blog", "kubectl apply changed", "objects in shop: replicas 2 → 1 (web)")
 	i.oneRow("k delete all --all --wait=false --ignore-not-found", "deleted 4 objects in shop: statefulset db; deployment web")
+	i.oneRow("k get cm/settings -o yaml | sed s/live/test/ | k replace --force -f -", "kubectl replaced configmap shop/settings")
 	i.oneRow("k delete crd ships.test.keelson.io", "deleted crd ships.test.keelson.io with 1 object: ship shop/argo")
 	i.oneRow("k delete ns shop", "deleted namespace shop with", "pvc data-db-0; secret password; statefulset db")
 }
@@ -159,14 +164,14 @@ func TestHelmOperations(t *testing.T) {
 	tier.Scheduled(t, "helm")
 	i := startForUndo(t).newIncident(t, "shop", "")
 	const upgrade = "helm upgrade --install cache $DATA/cache --history-max=2 --set hook=1,shards=80 --set-string tag="
-	i.oneRow(upgrade+"1.27", "helm installed shop/cache, 82 objects: deployment cache")
+	i.oneRow(upgrade+"1.27", "helm installed shop/cache, 81 objects: deployment cache")
 	i.run(upgrade + "1.27; " + upgrade + "1.28")
 	const outside = "helm history cache; field clusterrole/cache metadata.labels"
 	before := i.run(outside)
-	i.oneRow(upgrade+"1.29", "helm upgraded shop/cache, 82 objects: image 1.28 → 1.29 (cache)\n")
-	i.oneRow(upgrade+"1.30 --wait --timeout=5s || true", "helm upgraded shop/cache (failed), 82 objects")
+	i.oneRow(upgrade+"1.29", "helm upgraded shop/cache, 81 objects: image 1.28 → 1.29 (cache)\n")
+	i.oneRow(upgrade+"1.30 --wait --timeout=5s || true", "helm upgraded shop/cache (failed), 81 objects")
 	i.oneRow("helm rollback cache", "helm rolled back shop/cache, 81 objects: image 1.28 → 1.27")
-	i.oneRow("helm uninstall cache", "helm uninstalled shop/cache, 82 objects: deployment cache")
+	i.oneRow("helm uninstall cache", "helm uninstalled shop/cache, 81 objects: deployment cache")
 	i.run(outside, before)
 
 	since := i.since()

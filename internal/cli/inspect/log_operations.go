@@ -39,6 +39,7 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		return true, err
 	}
 	l.printRows(all, report.Operations...)
+	l.explainRows(all, report)
 	if len(warnings) > warningLines && l.format != "wide" {
 		l.printLine("\nThe last %d of %d kinds of Warning Events; -o wide lists all:", warningLines, len(warnings))
 		warnings = warnings[len(warnings)-warningLines:]
@@ -60,6 +61,18 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 	return true, nil
 }
 
+func (l *logger) explainRows(all *source.Reader, report *operations.Report) {
+	if len(report.Operations) == 0 && len(l.by) > 0 && len(report.Writers) > 0 {
+		cli.Printf(l.cmd, "%s", fit("--by has left out those of", report.Writers, l.columns()))
+		if all.Audit == nil {
+			l.printLine("To select a user, add --audit-log.")
+		}
+	}
+	if report.Encrypted && all.Keys == nil {
+		cli.Warnf(l.cmd, "encrypted objects may be in the wrong rows; add --encryption-provider-config")
+	}
+}
+
 // printOperation prints the row of one operation, and its objects.
 func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets objects.Targets) error {
 	op, err := operations.Find(ctx, all.Store, targets, l.operation)
@@ -74,7 +87,7 @@ func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets
 	l.printRows(all, op)
 	cli.Printf(l.cmd, "")
 	for _, o := range op.Objects() {
-		cli.Printf(l.cmd, "  %s", fit(o.Cells(0)[3], o.Details(), l.columns()-2))
+		cli.Printf(l.cmd, "%s", fit("  "+o.Cells(0)[3], o.Details(), l.columns()))
 	}
 	cli.Printf(l.cmd, "")
 	l.printUndo(all, op, operationArguments(all, op))
@@ -160,7 +173,7 @@ func clock(at, now time.Time) string {
 	return strings.TrimPrefix(at.In(now.Location()).Format(time.DateTime), now.Format(time.DateOnly+" "))
 }
 
-// fit adds as many details to a line as there is room for, and counts the others.
+// fit adds as many details to a line as there is room for, and counts the others. If not even one fits, they get a second line.
 func fit(line string, details []string, columns int) string {
 	rest := func(shown int) string {
 		if shown >= len(details) {
@@ -168,8 +181,14 @@ func fit(line string, details []string, columns int) string {
 		}
 		return fmt.Sprintf("; %d more", len(details)-shown)
 	}
-	if len(details) > 0 {
-		line += ": " + escape(details[0])
+	if len(details) == 0 {
+		return cli.Truncate(line, columns)
+	}
+	var above string
+	if joined := line + ": " + escape(details[0]); cli.Width(joined+rest(1)) <= columns {
+		line = joined
+	} else {
+		above, line = cli.Truncate(line+":", columns)+"\n", strings.Repeat(" ", 12)+escape(details[0])
 	}
 	shown := 1
 	for ; shown < len(details); shown++ {
@@ -179,7 +198,7 @@ func fit(line string, details []string, columns int) string {
 		}
 		line = longer
 	}
-	return cli.Truncate(line, columns-len(rest(shown))) + rest(shown)
+	return above + cli.Truncate(line, columns-len(rest(shown))) + rest(shown)
 }
 
 func (l *logger) printOperationsJSON(ops ...*operations.Operation) error {

@@ -36,7 +36,7 @@ func TestTerminal(t *testing.T) {
 		line, variable string
 		want           []string
 	}{
-		{"log --summary", "A=", []string{"OPERATION", "  helm created configmap default/" + strings.Repeat("船", 8) + "…\n", "~\x1b"}},
+		{"log --summary", "A=", []string{"OPERATION", "  helm created configmap default/" + strings.Repeat("船", 8) + "…\n", "default/a:\n            data.k old", "~\x1b"}},
 		{"log --summary -o wide", "A=", []string{"OBJECT", "!OPERATION"}},
 		{"log --operations -o wide", "A=", []string{strings.Repeat("船", 40), `old → \u001b[5m`}},
 		{"undo --revision=2", "A=", []string{"\x1b[1;31m  delete", "\x1b[36m  revert", "\x1b[32m\"old\"\x1b[0m\n", "~\x1b[5m"}},

@@ -211,7 +211,14 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 		u.commands.flags += " --yes"
 	}
 	omitted := []string{"at", "revision", "operation", "by", "include", "partial", "yes", source.AuditFlag}
-	u.revert = fmt.Sprintf("%s --revision=%d", all.CommandWithout(omitted...), plan.Newest)
+	var scope string
+	if plan.Operation != nil && len(u.request.Targets) == 0 {
+		omitted, scope = append(omitted, "namespace", "all-namespaces"), " -A"
+		if namespace := plan.Operation.Namespace(); namespace != "" {
+			scope = quoteAll("-n", namespace)
+		}
+	}
+	u.revert = fmt.Sprintf("%s%s --revision=%d", all.CommandWithout(omitted...), scope, plan.Newest)
 	// Undo hands the fields back to their writers, so its own undo must override the same verdicts.
 	for _, reason := range []decide.Reason{decide.Controlled, decide.Doubtful} {
 		if slices.Contains(u.request.Include, reason) {

@@ -8,6 +8,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,6 +29,12 @@ func (u User) String() string {
 		return shortName(u.Name)
 	}
 	return shortName(u.Name) + " as " + shortName(u.As)
+}
+
+// IsHuman reports whether the user is known, and neither a service account nor a part of Kubernetes. k3s calls its administrator system:admin.
+func (u User) IsHuman() bool {
+	name := cmp.Or(u.As, u.Name)
+	return name == "system:admin" || name != "" && !strings.HasPrefix(name, "system:")
 }
 
 // Names returns all names that select the user.

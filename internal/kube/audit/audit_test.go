@@ -101,6 +101,7 @@ func answer(t testing.TB, files map[string]string, pattern, writes string) (text
 }
 
 func TestMatch(t *testing.T) {
+	const definition = "group=apiextensions.k8s.io resource=customresourcedefinitions namespace= name=pods."
 	for _, tt := range [][4]string{ // name, requests, writes, users
 		{"verbs", "al create; bo update; cy delete", "created; edited; deleted", "al; bo; cy"},
 		{"a service account", "al patch as=system:serviceaccount:ci:bot", "edited", "al as ci/bot"},
@@ -131,6 +132,8 @@ func TestMatch(t *testing.T) {
 		{"a collection", "al deletecollection name=", "deleted; deleted name=b; finalized name=b", "al; al; al"},
 		{"a finalizer", "al delete; bo patch; cy patch sub=status", "deleted; finalized", "al; bo"},
 		{"an eviction and a binding", "al create sub=eviction code=201; bo create sub=binding code=201", "deleted; edited", "al; bo"},
+		{"with its definition", "al delete " + definition, "deleted; deleted name=b; edited", "al; al; ?"},
+		{"and a dry run in the body", "bo delete; al delete " + definition, "deleted", "?"},
 		{"a namespace", "al delete resource=namespaces namespace=a", "deleted resource=namespaces namespace=", "al"},
 	} {
 		if got := answer(t, map[string]string{"log": lines(tt[1])}, "log", tt[2]); got != tt[3] {

@@ -8,6 +8,8 @@ import (
 // clockSkew is how far the clocks of keelson and an API server may differ.
 const clockSkew = time.Second
 
+const definitions = "customresourcedefinitions"
+
 // matcher collects the requests that may have made each write.
 type matcher struct {
 	writes     []Write
@@ -17,12 +19,16 @@ type matcher struct {
 }
 
 func newMatcher(writes []Write) *matcher {
-	m := &matcher{writes, make(map[string]bool), make(map[Object][]int), make([][]*request, len(writes))}
+	m := &matcher{writes, map[string]bool{definitions: true}, make(map[Object][]int), make([][]*request, len(writes))}
 	for i, w := range writes {
 		collection := Object{w.Group, w.Resource, w.Namespace, ""}
 		m.resources[w.Resource] = true
 		m.byObject[w.Object] = append(m.byObject[w.Object], i)
 		m.byObject[collection] = append(m.byObject[collection], i)
+		if w.Effect == Deleted { // the API server deletes the resources of a deleted definition itself
+			definition := Object{"apiextensions.k8s.io", definitions, "", w.Resource + "." + w.Group}
+			m.byObject[definition] = append(m.byObject[definition], i)
+		}
 	}
 	for _, list := range m.byObject {
 		slices.SortFunc(list, func(a, b int) int { return writes[a].Second.Compare(writes[b].Second) })
@@ -113,7 +119,9 @@ func (m *matcher) users() []User {
 	return users
 }
 
-func (r *request) writesMany() bool { return r.verb == "deletecollection" }
+func (r *request) writesMany() bool {
+	return r.verb == "deletecollection" || r.verb == "delete" && r.Resource == definitions
+}
 
 // certainUser returns the user of all candidates. If they are claimed by more writes than they can
 // have made, the log lacks a request, which may be the right one.

@@ -49,6 +49,9 @@ func (o *Store) NewSummary(by writers.Names) *Summary {
 
 // ByController judges a line. The verdict is final once Read has returned.
 func (m *Summary) ByController(l *LogLine) bool {
+	if l.User.IsHuman() && l.effect() == audit.Deleted { // even of a controller's pod, which undo leaves to that controller
+		return false
+	}
 	return m.inquiry.Judge(l.subject, l.Event(), l.By).Role() == writers.Controller
 }
 

@@ -1,8 +1,11 @@
 package objects
 
 import (
+	"errors"
+
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
@@ -11,6 +14,7 @@ type Ties struct {
 	UID         string
 	Owners      []string // their UIDs, and for a volume, that of its claim
 	Terminating bool
+	Encrypted   bool // so nothing else is known
 
 	Release helm.Release
 	Hook    bool
@@ -20,7 +24,7 @@ type Ties struct {
 func tiesOf(e *Entry) Ties {
 	fields := e.Object.Fields
 	if fields == nil {
-		return Ties{Terminating: e.Brief != nil && e.Brief.Deleting}
+		return Ties{Terminating: e.Brief != nil && e.Brief.Deleting, Encrypted: errors.Is(e.Err, object.ErrEncrypted)}
 	}
 	t := Ties{
 		UID: nested.String(fields, "metadata", "uid"), Terminating: !change.DeletionBegan(fields).IsZero(),

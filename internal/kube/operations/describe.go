@@ -15,7 +15,7 @@ import (
 // Object is the net effect of an operation on one object.
 type Object struct {
 	*Write        // the last one
-	Effect string // created, changed, deleted, or created and deleted
+	Effect string // one of the constants below
 	fields []field
 }
 
@@ -90,7 +90,7 @@ func (o *Object) weight() weight {
 	case o.isRecord():
 		return bookkeeping + 1
 	case o.Effect == transient, o.Ties.Hook:
-		return bookkeeping
+		return metadata
 	case o.Effect == created:
 		return creation
 	case o.Effect != changed && o.kindRank() < 5:
@@ -103,8 +103,11 @@ func (o *Object) weight() weight {
 	return o.fields[0].weight()
 }
 
-// Pending reports whether the object's deletion had not finished by the end of the period.
-func (o *Object) Pending() bool { return o.Effect == deleted && !o.Removes() }
+// Pending reports whether the object's deletion had not finished by the end of the period. That of a pod is
+// finished by the kubelet, whose writes no operation has.
+func (o *Object) Pending() bool {
+	return o.Effect == deleted && !o.Removes() && o.resource.Kind != "Pod"
+}
 
 // Details says what has happened to the object. Like all texts of this package, they must be escaped for a terminal.
 func (o *Object) Details() (texts []string) {
@@ -153,7 +156,7 @@ var helmVerbs = map[helm.Status]string{
 func (op *Operation) Describe() Description {
 	all := op.Objects()
 	if !all[0].isRecord() || op.record != nil {
-		all = slices.DeleteFunc(all, (*Object).isRecord)
+		all = slices.DeleteFunc(all, func(o *Object) bool { return o.isRecord() || op.record != nil && o.Effect == transient })
 	}
 	d := Description{User: op.actor.user, Deletes: slices.ContainsFunc(all, func(o *Object) bool { return o.Effect == deleted })}
 	effect, namespace := shared(all, func(o *Object) string { return o.Effect }), shared(all, func(o *Object) string { return o.Namespace })

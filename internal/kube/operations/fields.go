@@ -95,6 +95,8 @@ var obvious = regexp.MustCompile(`^(spec\.(jobTemplate\.spec\.)?(template\.(spec
 func (f field) String() string {
 	name := obvious.ReplaceAllString(f.path, "")
 	switch {
+	case name == "annotations[kubectl.kubernetes.io/restartedAt]":
+		return "restarted"
 	case f.before == "" && f.after == omitted:
 		return name + " added"
 	case f.before == f.after:

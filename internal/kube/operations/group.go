@@ -42,6 +42,22 @@ func (op *Operation) Has(revision int64) bool {
 // Wrote reports whether the operation has written a key.
 func (op *Operation) Wrote(key string) bool { return op.edited[key] }
 
+// Namespace returns the one namespace that has the operation's release or all its objects, or "".
+func (op *Operation) Namespace() string {
+	var names []string
+	for _, w := range op.Writes {
+		if w.resource.Kind == namespaceKind {
+			names = append(names, w.name)
+		} else if w.Ties.Release != op.release || op.record == nil {
+			names = append(names, w.Namespace)
+		}
+	}
+	if names = slices.Compact(names); len(names) == 1 {
+		return names[0]
+	}
+	return ""
+}
+
 // actor tells simultaneous commands apart.
 type actor struct {
 	user    audit.User
@@ -54,7 +70,7 @@ func actorOf(w *Write) actor {
 	switch {
 	case slices.ContainsFunc(w.By, func(name string) bool { return strings.HasPrefix(name, "keelson-") }):
 		a.manager = "keelson" // an undo has several managers
-	case a.manager == "Helm", w.isRecord() && w.Problem != "": // its name in records, which may be encrypted
+	case a.manager == "Helm", w.isRecord() && w.Ties.Encrypted: // its name in records, which may be encrypted
 		a.manager = "helm"
 	case a.manager == "":
 		a.deletes = w.Event() == writers.Deleted
@@ -141,13 +157,14 @@ func (op *Operation) canLastUntil(w *Write) bool {
 
 // precedes reports whether a write follows the command's last one without a pause. op may be nil.
 func (op *Operation) precedes(w *Write) bool {
-	switch {
-	case op == nil:
-		return false
-	case w.at.IsZero() || op.last.at.IsZero():
-		return w.Revision-op.last.Revision <= maxDistance
+	return op != nil && w.follows(op.last) && op.canLastUntil(w)
+}
+
+func (w *Write) follows(earlier *Write) bool {
+	if w.at.IsZero() || earlier.at.IsZero() {
+		return w.Revision-earlier.Revision <= maxDistance
 	}
-	return w.at.Sub(op.last.at).Abs() <= maxPause && op.canLastUntil(w)
+	return w.at.Sub(earlier.at).Abs() <= maxPause
 }
 
 func (g *grouper) commandOf(w *Write) *Operation {
@@ -155,6 +172,11 @@ func (g *grouper) commandOf(w *Write) *Operation {
 		return op
 	}
 	a := actorOf(w)
+	if op := g.deleting[w.Key()]; op != nil && op.isReplacedBy(w) {
+		delete(g.latest, op.actor)
+		op.actor, g.latest[a] = a, op
+		return op
+	}
 	var candidates []actor
 	pruners := slices.Concat(w.Managers(), []string{"keelson"})
 	if w.isRecord() {
@@ -174,6 +196,13 @@ func (g *grouper) commandOf(w *Write) *Operation {
 	return g.latest[a]
 }
 
+// isReplacedBy reports whether a write creates what the operation has just deleted, as kubectl replace --force does.
+func (op *Operation) isReplacedBy(w *Write) bool {
+	a := actorOf(w)
+	sameActor := op.actor == a || op.actor == actor{user: a.user, deletes: true} && a.manager != "keelson"
+	return w.Event() == writers.Created && sameActor && op.record == nil && w.follows(op.Writes[len(op.Writes)-1])
+}
+
 const kubectlApply = "kubectl-client-side-apply"
 
 // mayPrune reports whether a manager of an object may have removed it, or fields of it, which Kubernetes does not record.
@@ -190,76 +219,4 @@ func (g *grouper) begin(a actor) *Operation {
 	op := &Operation{actor: a, edited: make(map[string]bool)}
 	g.all = append(g.all, op)
 	return op
-}
-
-// helmRunOf follows the status of a release's records. If they are encrypted, Helm counts as any other program.
-func (g *grouper) helmRunOf(w *Write) *Operation {
-	if w.isRecord() {
-		return g.helmRunOfRecord(w)
-	}
-	for _, op := range slices.Backward(g.all) {
-		if w.Ties.Release == (helm.Release{}) && !w.Ties.Hook || !op.canLastUntil(w) {
-			break
-		}
-		belongs := op.release == w.Ties.Release || w.Ties.Hook && (w.Namespace == "" || w.Namespace == op.release.Namespace)
-		if belongs && g.releases[op.release] == op && op.atWork() && op.mayHaveMade(w) {
-			return op
-		}
-	}
-	return nil
-}
-
-func (g *grouper) helmRunOfRecord(w *Write) *Operation {
-	op, deleted := g.releases[w.record], w.Event() == writers.Deleted
-	continues := op != nil && op.canLastUntil(w) && op.mayHaveMade(w)
-	sameRecord := continues && op.atWork() && op.record.Key() == w.Key()
-	switch {
-	case !deleted && w.Ties.Status.InProgress() && (!sameRecord || w.Ties.Status != op.action):
-		op = g.beginHelmRun(w)
-	case !continues, deleted && op.action != helm.Uninstalling:
-		return nil
-	case sameRecord:
-		op.record = w
-	case !op.atWork() && !op.precedes(w):
-		return nil
-	}
-	return op
-}
-
-// beginHelmRun adopts what Helm does before it writes the record: it creates the namespace and definitions, or deletes old records.
-func (g *grouper) beginHelmRun(w *Write) *Operation {
-	var op *Operation
-	a := actorOf(w)
-	unrelated := func(earlier *Write) bool {
-		return (!earlier.isContainer() || earlier.Event() != writers.Created) && (earlier.record != w.record || earlier.Event() != writers.Deleted)
-	}
-	for _, other := range []actor{a, {user: a.user, deletes: true}} {
-		if earlier := g.latest[other]; earlier.precedes(w) && !slices.ContainsFunc(earlier.Writes, unrelated) {
-			op = earlier
-			delete(g.latest, other)
-			break
-		}
-	}
-	if op == nil {
-		op = g.begin(a)
-	}
-	op.actor, op.release, op.action, op.record = a, w.record, w.Ties.Status, w
-	g.releases[w.record] = op
-	return op
-}
-
-func (op *Operation) atWork() bool {
-	return op.record.Ties.Status.InProgress() && op.record.Event() != writers.Deleted
-}
-
-// mayHaveMade is false for the edits that people make while Helm waits for a rollout.
-func (op *Operation) mayHaveMade(w *Write) bool {
-	a, nobody := actorOf(w), audit.User{}
-	if a.user != op.actor.user && a.user != nobody && op.actor.user != nobody {
-		return false
-	}
-	if a.manager == "" {
-		return w.isRecord() || w.Ties.Hook || op.action == helm.Uninstalling || op.precedes(w)
-	}
-	return a.manager == op.actor.manager || strings.Contains(a.manager, "helm")
 }

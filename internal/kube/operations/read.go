@@ -1,7 +1,7 @@
 // Package operations groups the writes of people and pipelines by the command that made them,
 // such as a Helm upgrade, a kubectl apply or the deletion of a namespace.
 //
-//	observe (read.go, warnings.go) ─▶ group (group.go) ─▶ explain (describe.go, fields.go)
+//	observe (read.go, warnings.go) ─▶ group (group.go, helm.go) ─▶ explain (describe.go, fields.go)
 //
 // The revision of any of its writes identifies an operation. Package writers says who is a person.
 package operations
@@ -36,6 +36,8 @@ type Write struct {
 type Report struct {
 	Operations []*Operation        // the oldest first
 	Activities []*objects.Activity // the same changes by object, followed by those of controllers
+	Writers    []string            // the users and programs of all operations, whoever was selected
+	Encrypted  bool                // some writes could not be read, so their operations may be split
 }
 
 // Scope selects what the arguments of a command name. A namespace includes its own object, whose deletion explains the others.
@@ -72,7 +74,14 @@ func Read(ctx context.Context, o *objects.Store, s past.Selection, by writers.Na
 		return !slices.ContainsFunc(op.Writes, func(w *Write) bool { return selected(w.Key()) }) ||
 			!slices.ContainsFunc(op.Writes, func(w *Write) bool { return w.IsBy(by) })
 	})
-	return &Report{all, slices.DeleteFunc(activities, func(a *objects.Activity) bool { return !selected(a.Key()) })}, nil
+	r := &Report{Operations: all, Activities: slices.DeleteFunc(activities, func(a *objects.Activity) bool { return !selected(a.Key()) })}
+	for _, w := range writes {
+		r.Writers = append(r.Writers, cmp.Or(w.User.String(), writers.Text(w.By)))
+		r.Encrypted = r.Encrypted || w.Ties.Encrypted
+	}
+	slices.Sort(r.Writers)
+	r.Writers = slices.Compact(r.Writers)
+	return r, nil
 }
 
 // complete reads the values of the newest writes that a long history has sent in brief, because their object is busy.

@@ -11,6 +11,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // Role is the kind of a writer.
@@ -116,6 +117,8 @@ func (e *Evidence) Judge(s *Subject, event Event, by []string) Verdict {
 		return Verdict{Basis: Owned}
 	case len(s.Managers) > 0:
 		return e.anyPerson(s.Managers, s)
+	case event == Created && strings.Contains(s.Key, "/serviceaccounts/kube-system/"): // each of Kubernetes' controllers creates one
+		return Verdict{Basis: Owned}
 	case event != Changed:
 		return Verdict{Basis: NoSign}
 	case e.rewritten[s.Key]:

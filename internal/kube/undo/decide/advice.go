@@ -113,7 +113,7 @@ func (d *decider) adviseOnOutside() {
 				namespaces = append(namespaces, it.Ref)
 			}
 		case it.step != nil, !it.Is(InstalledKinds...), it.reasonToLeave(writers.Deleted, nil) != "":
-		case recreates && it.going(), d.losesService(it.Now.Fields):
+		case recreates && it.going() && !d.Operation, d.losesService(it.Now.Fields):
 			d.leave(Outside, it, "")
 			refs = append(refs, it.Ref)
 			if it.Now.Terminating() {

@@ -154,7 +154,8 @@ func (it *item) attribute() {
 }
 
 func (it *item) requested(e Edit) bool {
-	return e.InOperation || it.request.By.MatchWrite(e.User, e.By) || it.request.By.MatchWrite(e.User, it.writersOf(e))
+	midRelease := it.Record() != helm.Release{} && helm.StatusOf(e.Before.Fields).InProgress() && e.Event == writers.Changed
+	return e.InOperation || !midRelease && it.request.By.MatchWrite(e.User, e.By) || it.request.By.MatchWrite(e.User, it.writersOf(e))
 }
 
 func (it *item) writersOf(e Edit) []string {
