@@ -116,7 +116,7 @@ func TestBackupsOfCluster(t *testing.T) {
 		return Node{Release: "v1", BackupsScheduled: true, LastBackup: time.Now().Add(-ago)}
 	}
 	for want, nodes := range map[string][]Node{
-		" (3 h ago)<":          {made(9 * time.Hour), made(3 * time.Hour), scheduled},
+		" (3 h ago)<":              {made(9 * time.Hour), made(3 * time.Hour), scheduled},
 		"Last backup: none yet":    {scheduled},
 		"No backups are scheduled": {{Release: "v1"}},
 		"Last backup: unknown":     {{Release: "v1"}, {Down: true}},

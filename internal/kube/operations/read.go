@@ -124,8 +124,8 @@ func newWrite(o *objects.Store, l objects.LogLine) *Write {
 }
 
 // Find returns the operation among the targets that has the write at a revision. Without targets, it looks in the store's namespace.
-func Find(ctx context.Context, o *objects.Store, targets objects.Targets, revision int64) (*Operation, error) {
-	what, err := targets, error(nil)
+func Find(ctx context.Context, o *objects.Store, targets objects.Targets, revision int64) (_ *Operation, err error) {
+	what := targets
 	if len(targets) == 0 {
 		if what, err = o.FindOrDefault(ctx, nil); err != nil {
 			return nil, err
