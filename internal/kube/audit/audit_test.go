@@ -118,6 +118,9 @@ func TestMatch(t *testing.T) {
 		{"a slow webhook", "al patch takes=30s", "edited at=29s", "al"},
 		{"a timeout", "al patch code=504", "edited", "?"},
 		{"a timeout may have written", "bo patch code=504; al patch; al create", "edited; created", "?; ?"},
+		{"no status", "al patch code=0", "edited", "?"},
+		{"other verbs", "bo delete code=504; al create", "created", "al"},
+		{"no creation finalizes", "al create", "finalized", "?"},
 		{"a retry", "al patch code=504; al patch", "edited", "al"},
 		{"one request for two writes", "al patch", "edited; edited", "?; ?"},
 		{"two for two", "al patch; al patch at=200ms", "edited; edited", "al; al"},
@@ -142,6 +145,16 @@ func TestMatch(t *testing.T) {
 	}
 }
 
+func TestIsHuman(t *testing.T) {
+	for user, want := range map[audit.User]bool{
+		{}: false, {Name: "alice"}: true, {Name: "system:admin"}: true, {Name: "system:node:a"}: false, {Name: "system:serviceaccount:a:proxy", As: "bob"}: true,
+	} {
+		if user.IsHuman() != want {
+			t.Errorf("%v: want %t", user, want)
+		}
+	}
+}
+
 func TestFiles(t *testing.T) {
 	type files = map[string]string
 	al, bo := line("al delete"), line("bo delete")
@@ -154,6 +167,7 @@ func TestFiles(t *testing.T) {
 		pattern, want string
 	}{
 		{"rotated", files{"a.log": "", "a-2026-01-02T12-30-00.000.log.gz": packed(al), "a-other.log": bo}, "a.log", "al"},
+		{"just rotated", files{"a.log": ""}, "a.log", "?"},
 		{"by logrotate", files{"a.log": "", "a.log-20260103": al}, "a.log", "al"},
 		{"a directory", files{"one": al, "copy.gz": packed(al), "policy.yaml": "kind: Policy"}, "", "al"},
 		{"a pattern", files{"cp1": al, "other": bo}, "cp*", "al"},

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/operations"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -31,6 +32,7 @@ import (
 //	later [DURATION]             pause, and make the following writes within one second
 //	log                          list the operations since the moment
 //	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, op, exclude and include
+//	managers                     list the field managers that the last plan leaves
 //	who                          list the verdicts of the last plan
 //	? MESSAGE                    ask the last plan about a refusal of the API server
 //
@@ -70,6 +72,11 @@ func play(t *testing.T, script string) string {
 			}
 		case "log":
 			results = h.operations()
+		case "managers":
+			for _, s := range plan.Steps {
+				fields := map[string]any{"metadata": map[string]any{"managedFields": s.Managers(s.Now.Fields)}}
+				results = append(results, fmt.Sprint(s.Title, " ", writers.Managers(fields)))
+			}
 		case "who":
 			for _, v := range plan.Writers {
 				results = append(results, strings.TrimSpace(fmt.Sprintf("%q %s %s", v.Writer, []string{"person", "doubtful", "controller"}[v.Role()], v.Where)))

@@ -16,7 +16,8 @@ func (it *item) findConflict() {
 	if first < 0 || it.keepLater(it.Edits[first:]) {
 		return
 	}
-	e := prefer(it.Edits[first:], func(e Edit) bool { return !it.requested(e) && !it.commutes(it.Edits[first].Before, e.After) })[0]
+	others := slices.DeleteFunc(slices.Clone(it.Edits[first:]), it.requested)
+	e := prefer(others, func(e Edit) bool { return !it.commutes(others[0].Before, e.After) })[0]
 	it.obstacle = fmt.Sprintf("conflict with a later change by %s at revision %d (%s)", writers.WithUser(e.User, it.writersOf(e)), e.Revision, e.Text)
 }
 
@@ -43,7 +44,7 @@ func (it *item) keepLater(later []Edit) bool {
 
 // commutes reports whether the changes up to one version of an object are independent of those from there to a later one.
 func (it *item) commutes(between, later State) bool {
-	if it.Then.Fields == nil || between.Fields == nil || later.Fields == nil || uidOf(between.Fields) != uidOf(later.Fields) {
+	if it.Then.Fields == nil || later.Fields == nil || uidOf(between.Fields) != uidOf(later.Fields) {
 		return false
 	}
 	then, from, to := it.view(it.Then.Fields), it.view(between.Fields), it.view(later.Fields)
