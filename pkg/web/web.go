@@ -183,11 +183,11 @@ func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 	if opt.Live && opt.History != nil { // the first page needs it
 		first.Go(func() { p.latestTimeline(ctx, 1) })
 	}
+	if opt.Live {
+		first.Go(func() { p.nodes.Store(new(place.Nodes(ctx))) })
+	}
 	if err := p.load(ctx); err != nil {
 		return nil, err
-	}
-	if opt.Live {
-		p.nodes.Store(new(place.Nodes(ctx)))
 	}
 	return p, nil
 }
