@@ -14,7 +14,7 @@ func TestReadme(t *testing.T) {
 	page := docspage.Open(t, "README.md")
 	page.Leave(t, "it runs the other tests", "Start", "make test")
 	page.Leave(t, "TestUndo of test/apiserver has a control plane", "Undo", "$ keelson log", "REVISION", "48230", "48251",
-		"$ keelson undo", "Back to", "recreate", "revert", "spec.replicas", "Writers:", "helm:", "Apply")
+		"$ keelson undo", "Back to", "recreate", "revert", "spec.replicas", "Writers:", "kubectl:", "Apply")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"})
 	// README.md starts keelson without flags, but the default port and directory may be

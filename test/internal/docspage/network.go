@@ -62,7 +62,7 @@ func (a *Authority) template(name string) *x509.Certificate {
 	a.serials++
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(a.serials), Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageDigitalSignature,
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 	}
 }
 
