@@ -16,7 +16,7 @@ type latest struct {
 
 // latestTimeline returns the last hour, with the revision that it shows. It spends at most a tenth of the time on reading it again.
 func (p *Page) latestTimeline(ctx context.Context, revision int64) (timelineView, int64) {
-	l := &p.latest
+	l := p.latest
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.view.Found != nil && (p.watchErr.Load() != nil || time.Now().Before(l.expires) || revision == l.revision && l.view.Problem == "") {

@@ -170,14 +170,14 @@ type Page struct {
 	guard    *guard
 	index    atomic.Pointer[index]
 	nodes    atomic.Pointer[[]Node]
-	latest   latest
+	latest   *latest
 	watchErr atomic.Pointer[string] // why the watch is down; nil if it works
 }
 
 // New loads place and returns its Page.
 func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 	opt.Compacted = cmp.Or(opt.Compacted, new(atomic.Int64))
-	p := &Page{place: place, opt: opt, guard: newGuard(opt.Host)}
+	p := &Page{place: place, opt: opt, guard: newGuard(opt.Host), latest: new(latest)}
 	var first sync.WaitGroup
 	defer first.Wait()
 	if opt.Live && opt.History != nil { // the first page needs it
