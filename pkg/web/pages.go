@@ -142,9 +142,7 @@ func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
 		latest.Chart = chartOf(latest.Found, zoneOf(r).location)
 		o.Latest = &latest
 	}
-	if o.Latest == nil || len(o.Latest.Operations) == 0 {
-		o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
-	}
+	o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
 	o.Deletions = p.complete(r.Context(), x.last(deletions, "", overviewRows))
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
