@@ -95,7 +95,8 @@ func TestAudit(t *testing.T) {
 	i.run(log+" --by=system:serviceaccount:ci:deployer -o json", `"user":{"name":"system:serviceaccount:ci:deployer"}`, "~alice")
 	i.run("cat "+file, "~hunter2", "~aHVudGVyMg", `~"resource":"leases"`, `~"verb":"get"`)
 	size, err := strconv.Atoi(strings.TrimSpace(i.run("echo $(($(wc -c <" + file + ") / $(wc -l <" + file + ")))")))
-	if t.Logf("%d bytes per event", size); err != nil || size < 750 || size > 1300 {
+	t.Logf("%d bytes per event", size)
+	if err != nil || size < 750 || size > 1300 {
 		t.Error("the manual says about 1 KiB", err)
 	}
 
