@@ -84,10 +84,10 @@ func (r *Report) judgePurges() {
 	}
 }
 
-// databaseRemains says what only the operator of a database can erase.
+// databaseRemains says what only the operator of a database can erase. MySQL's OPTIMIZE TABLE can lose rows.
 var databaseRemains = map[string]string{
 	"postgres": "PostgreSQL's dead rows, WAL, standbys and backups. Only its operator can erase these, starting with VACUUM FULL on keelson's tables",
-	"mysql":    "MySQL's free pages, redo, undo and binary logs, replicas and backups. Only its operator can erase these, starting with OPTIMIZE TABLE on keelson's tables",
+	"mysql":    "MySQL's free pages, redo, undo and binary logs, replicas and backups. Only its operator can erase these, starting with ALTER TABLE … FORCE, ALGORITHM=COPY on keelson's tables",
 }
 
 // BeyondPurge lists the places that a purge at the time of the report does not reach.

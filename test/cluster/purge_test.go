@@ -107,7 +107,7 @@ func says(t *testing.T, code int, line string, texts ...string) {
 // answers show what the history really holds.
 func TestPurgeBesideRelease(t *testing.T) {
 	t.Parallel()
-	for name, operator := range map[string]string{"SQLite": "~operator", "PostgreSQL": "VACUUM FULL", "MariaDB": "OPTIMIZE TABLE"} {
+	for name, operator := range map[string]string{"SQLite": "~operator", "PostgreSQL": "VACUUM FULL", "MariaDB": "ALGORITHM=COPY"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			released, url := harness.ReleasedBinary(t, withoutPurge), datastores[name](t)
