@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -86,6 +85,7 @@ func (a *AccessFlags) AddSecond(f *pflag.FlagSet) {
 	f.StringVar(&a.to.cert, "to-cert", "", "like --cert, for the second location")
 	f.StringVar(&a.to.key, "to-key", "", "like --key, for the second location")
 	f.StringVar(&a.to.user, "to-user", "", "like --user, for the second of two servers, which never receives --user; set its password in KEELSON_TO_PASSWORD")
+	ConnectionFlags.Add(f, "to-cacert", "to-cert", "to-key", "to-user")
 }
 
 // ClientConfig returns the configuration for a client of the first or the second server.
@@ -112,9 +112,6 @@ func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, 
 	return FilterAuth(src, a.WithoutAuth), nil
 }
 
-// hostAndPort matches the addresses without a scheme that etcdctl accepts.
-var hostAndPort = regexp.MustCompile(`^[^/]+:\d+$`)
-
 // openLocation may return a typed nil together with an error.
 func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
 	switch p.Kind {
@@ -128,9 +125,6 @@ func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Lo
 		return a.openServer(ctx, cmd, p, second)
 	case KindS3:
 		return a.OpenS3(ctx, cmd, p)
-	}
-	if _, err := os.Stat(p.Address); errors.Is(err, os.ErrNotExist) && hostAndPort.MatchString(p.Address) {
-		return nil, fmt.Errorf("%s: no such file; the address of a server begins with http:// or https://", p.Address)
 	}
 	if dir, ok := takeover.MovedTo(p.Address); ok {
 		return nil, fmt.Errorf("%s: keelson has taken over from kine here: name the directory %s instead", p.Address, dir)

@@ -60,6 +60,32 @@ func (s *ServerFlags) Add(f *pflag.FlagSet) {
 	f.StringVar(&s.User, "user", "", "`name`, or name:password, if the server has users")
 	f.StringVar(&s.Password, "password", "", "`password`; ETCDCTL_PASSWORD is safer, since ps does not show it")
 	f.DurationVar(&s.DialTimeout, "dial-timeout", 5*time.Second, "maximum `time` to wait for a connection")
+	ConnectionFlags.Add(f, serverFlagNames[1:]...)
+}
+
+// AddWithEndpoints is Add for a command that needs a running server. It sets Endpoints.
+func (s *ServerFlags) AddWithEndpoints(f *pflag.FlagSet) {
+	f.SortFlags = false
+	f.StringSliceVar(&s.Endpoints, "endpoints", nil, "client `URLs` of the server (default "+DefaultServer+", or the installed service)")
+	AddAlias(f, "from", "endpoints")
+	ConnectionFlags.Add(f, "endpoints", "from")
+	s.Add(f)
+}
+
+// FindEndpoints cleans up the endpoints that the user has named, or selects the nearest server.
+func (s *ServerFlags) FindEndpoints(ctx context.Context, cmd *cobra.Command, usual string) error {
+	if !cmd.Flags().Changed("endpoints") {
+		s.Endpoints = []string{NearestServer(ctx, s.Config, usual, PackagedServer)}
+	}
+	if len(s.Endpoints) == 0 {
+		return config.Usagef("--endpoints is empty: name a server's client URL")
+	}
+	for i, endpoint := range s.Endpoints {
+		if s.Endpoints[i] = ServerLocation(endpoint).Address; s.Endpoints[i] == "" {
+			return config.Usagef("--endpoints has an empty URL")
+		}
+	}
+	return nil
 }
 
 // serverFlagNames are the flags of ServerFlags.
@@ -77,7 +103,8 @@ func (s *ServerFlags) Complete(f *pflag.FlagSet, environ []string) error {
 	for _, name := range serverFlagNames {
 		variable := EtcdctlPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		value := LookupEnviron(environ, variable)
-		if value == "" || f.Lookup(name) == nil || f.Lookup(name).Hidden || f.Changed(name) { // a hidden flag is an alias
+		flag := f.Lookup(name)
+		if value == "" || flag == nil || flag.Hidden || flag.Changed || GroupOf(flag) != ConnectionFlags { // a source has its own rules
 			continue
 		}
 		if err := f.Set(name, value); err != nil {

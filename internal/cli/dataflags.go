@@ -30,6 +30,7 @@ func AddDataFlags(cmd *cobra.Command) *DataFlags {
 	for _, name := range dataFlagNames {
 		cmd.Flags().AddFlag(d.Flags.Lookup(name))
 	}
+	SourceFlags.Add(d.Flags, dataFlagNames...)
 	return d
 }
 

@@ -53,6 +53,9 @@ var urlLogin = regexp.MustCompile(`(https?://)(?:/?[^/])*@`)
 // ServerLocation returns the location of a server. It drops any user and password in the
 // address: the client does not use them, and messages would repeat them.
 func ServerLocation(address string) Location {
+	if address = strings.TrimSpace(address); strings.HasPrefix(address, "/") {
+		address = "unix://" + address
+	}
 	return Location{Kind: KindServer, Address: urlLogin.ReplaceAllString(address, "$1")}
 }
 
@@ -91,6 +94,20 @@ func ParseLocation(text string) (Location, error) {
 	}
 	return Location{}, config.Usagef("%s://… is an unknown type of place: name a file or a directory, or use %s, kine:postgres, kine:mysql, http, https, unix, unixs or s3",
 		scheme, strings.Join(drivers.Schemes(), ", "))
+}
+
+// hostAndPort matches the addresses without a scheme that etcdctl accepts.
+var hostAndPort = regexp.MustCompile(`^[^/@]+:\d+$`)
+
+// ParseSource is ParseLocation for data that must exist. It also takes host:port and a socket's path for a server.
+func ParseSource(text string) (Location, error) {
+	switch info, err := os.Stat(text); {
+	case err == nil && info.Mode()&fs.ModeSocket != 0:
+		return ServerLocation(Absolute(text)), nil
+	case errors.Is(err, fs.ErrNotExist) && hostAndPort.MatchString(text):
+		return ServerLocation(text), nil
+	}
+	return ParseLocation(text)
 }
 
 // datastoreLocation returns the location for a datastore's URL or bare scheme.

@@ -14,14 +14,19 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
+// The address of a server without settings. Without a scheme, certificate flags turn on TLS, as in etcdctl.
+const (
+	DefaultAddress = "127.0.0.1:2379"
+	DefaultServer  = "http://" + DefaultAddress
+)
+
 // PackagedServer is the address of the packaged service; see packaging/keelson.yaml.
 const PackagedServer = "unix:///run/keelson/keelson.sock"
 
 // NearestServer returns the default server: packaged if its socket exists, unless keelson answers at
 // usual. An etcd often listens there during a migration. c provides the TLS settings.
 func NearestServer(ctx context.Context, c remote.Config, usual, packaged string) string {
-	// A socket that this user may not see still means that the service is running.
-	if _, err := os.Stat(strings.TrimPrefix(packaged, "unix://")); err != nil && !errors.Is(err, fs.ErrPermission) {
+	if !socketExists(packaged) {
 		if _, err := os.Stat(packagedSettings); err == nil && refuses(ctx, usual) {
 			return packaged // so that errors name the stopped service
 		}
@@ -33,6 +38,15 @@ func NearestServer(ctx context.Context, c remote.Config, usual, packaged string)
 		return usual
 	}
 	return packaged
+}
+
+// ServiceRuns reports whether the packaged service has its socket.
+func ServiceRuns() bool { return socketExists(PackagedServer) }
+
+// socketExists also counts a socket that this user may not see.
+func socketExists(url string) bool {
+	_, err := os.Stat(strings.TrimPrefix(url, "unix://"))
+	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
 // packagedSettings exists if the service is installed. Tests change it.

@@ -12,7 +12,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // FindService returns the installed service, unless the user has named other data, and environ with its flags and variables.
@@ -44,6 +46,25 @@ func (d *DataFlags) FindService(environ []string) (*installed.Service, []string,
 		err = errors.New("its data directory is not an absolute path")
 	}
 	return service, append(merged, environ...), err
+}
+
+// ExistingLocation is Location for data that must exist. If nothing selects it, and the working directory has
+// no default data directory, it is the data of the installed service.
+func (d *DataFlags) ExistingLocation(cmd *cobra.Command, environ []string) (Location, error) {
+	name := d.Config.Server.Name
+	if !d.Flags.Changed("name") {
+		name = cmp.Or(LookupEnviron(environ, config.EnvPrefix+"NAME"), LookupEnviron(environ, config.EtcdEnvPrefix+"NAME"), embed.DefaultName)
+	}
+	if d.Changed() || !layout.Lacks(".", name+".keelson") {
+		return d.Location(cmd, environ)
+	}
+	service, environ, _ := d.FindService(environ) // Location reports unusable settings
+	if service != nil {
+		if err := ExportVariables(service); err != nil {
+			return Location{}, err
+		}
+	}
+	return d.Location(cmd, environ)
 }
 
 // ExportVariables sets the variables of a service in this process, where the clients of S3 and the databases read them.

@@ -130,15 +130,12 @@ func newRoot(args, environ []string) *cobra.Command {
 	root.AddCommand(status.Commands(environ)...)
 	root.AddCommand(transfer.Commands(environ)...)
 	root.AddCommand(inspect.Commands(environ)...)
-	root.AddCommand(&cobra.Command{
-		Use:   "version",
-		Short: "Print the version",
-		Args:  cli.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return printVersion(cmd, false) },
-	})
-	root.AddCommand(tokenCommand(), migrate.Command())
+	root.AddCommand(versionCommand(), tokenCommand(), migrate.Command())
 	root.AddCommand(kinemode.Command(environ))
 	root.AddCommand(etcdProxyCommands()...)
-	allowUnits(root)
+	addHabits(root)
+	for name, values := range serverChoices {
+		cli.Offer(root, name, values...)
+	}
 	return root
 }

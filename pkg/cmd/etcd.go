@@ -1,29 +1,17 @@
 package cmd
 
 import (
-	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/version"
 )
 
 // isEtcd reports whether the program is installed under the name etcd, for tools that
 // start etcd.
 func isEtcd() bool { return filepath.Base(os.Args[0]) == "etcd" }
-
-// printVersion prints keelson's version, or the same lines as etcd.
-func printVersion(cmd *cobra.Command, asEtcd bool) error {
-	text := version.Text()
-	if asEtcd {
-		text = version.EtcdText()
-	}
-	_, err := io.WriteString(cmd.OutOrStdout(), text)
-	return err
-}
 
 // etcdProxyCommands returns the proxy commands of etcd's program, which keelson does not have.
 // They only say so.

@@ -59,10 +59,31 @@ func refuseDryRunVariable(cmd *cobra.Command, environ []string) error {
 	return nil
 }
 
-// allowUnits lets the flags of all commands below parent take 7d and 8GiB, as the server's do.
-func allowUnits(parent *cobra.Command) {
+// addHabits gives all commands below parent what they have in common.
+func addHabits(parent *cobra.Command) {
 	for _, cmd := range parent.Commands() {
-		units.AllowInFlags(cmd.Flags())
-		allowUnits(cmd)
+		f := cmd.Flags()
+		units.AllowInFlags(f) // 7d and 8GiB, as in the server's flags
+		if f.Lookup("yes") == nil && !cmd.DisableFlagParsing {
+			f.BoolP("yes", "y", false, "has no effect, because this command never asks")
+			f.Lookup("yes").Hidden = true
+		}
+		for _, name := range []string{"at", "to-at", "since", "until"} {
+			cli.Offer(cmd, name, "10m", "1h", "now", "today", "yesterday")
+		}
+		cli.Offer(cmd, "by", "helm", "kubectl", "unknown")
+		addHabits(cmd)
 	}
+}
+
+// serverChoices are the values that a shell offers for the server's flags.
+var serverChoices = map[string][]string{
+	"preset":                {"kubernetes"},
+	"log-level":             {"debug", "info", "warn", "error"},
+	"log-format":            {"json", "console", "auto"},
+	"metrics":               {"basic", "extensive"},
+	"initial-cluster-state": {"new", "existing"},
+	"auto-compaction-mode":  {"periodic", "revision"},
+	"tls-min-version":       {"TLS1.2", "TLS1.3"},
+	"tls-max-version":       {"TLS1.2", "TLS1.3"},
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -66,7 +67,17 @@ func commandHelp(cmd *cobra.Command) string {
 	if cmd.HasExample() {
 		b.WriteString("\nExamples:\n" + cmd.Example + "\n")
 	}
-	b.WriteString("\nFlags:\n" + flagHelp(cmd.LocalFlags()) + flagHelp(cmd.InheritedFlags()))
+	for _, group := range []cli.FlagGroup{cli.OwnFlags, cli.ObjectFlags, cli.SourceFlags, cli.ConnectionFlags} {
+		var flags pflag.FlagSet
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if cli.GroupOf(f) == group {
+				flags.AddFlag(f)
+			}
+		})
+		if flags.HasAvailableFlags() {
+			fmt.Fprintf(&b, "\n%s:\n%s", group, flagHelp(&flags))
+		}
+	}
 	return b.String()
 }
 

@@ -189,12 +189,12 @@ func versionOfKV(kv *mvccpb.KeyValue) Version {
 // Versions implements Reader. It reads the keys at the compact revision, and then the
 // changes.
 func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
-	if s.compacted > 0 {
+	if s.compacted > max(sel.After, 0) {
 		if err := s.Live(ctx, sel, s.compacted, fn); err != nil {
 			return explainCompaction(err)
 		}
 	}
-	err := s.permittedChanges(ctx, sel, max(s.compacted, 1), func(ev *mvccpb.Event) error {
+	err := s.permittedChanges(ctx, sel, max(s.compacted, sel.After, 1), func(ev *mvccpb.Event) error {
 		v := versionOfKV(ev.Kv)
 		if ev.Type == mvccpb.Event_DELETE {
 			v = Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: true}

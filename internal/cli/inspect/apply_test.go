@@ -484,7 +484,7 @@ func TestApplyFromBackupOfRecreatedNamespace(t *testing.T) {
 func TestUndeleteApplyFlags(t *testing.T) {
 	t.Parallel()
 	s := clitest.NewStore(t)
-	undeletes(s, "ns/shop --dry-run", "", clitest.ExitUsage, "--dry-run needs --apply")
+	undeletes(s, "ns/shop --dry-run", "", clitest.ExitUsage, "no kubeconfig at")
 	undeletes(s, "ns/shop --apply --context=", "", clitest.ExitUsage, "--context is empty")
 	undeletes(s, "ns/shop --apply --kubeconfig="+s.Dir+"/none", "", clitest.ExitUsage, "no kubeconfig at")
 }

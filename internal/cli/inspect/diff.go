@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 const diffHelp = `Diff compares objects or keys at two revisions or times, or in two locations, such as
@@ -22,7 +23,7 @@ exit code is 0 if nothing differs, 1 if something does, and 2 after an error.`
 
 const diffExamples = `  # Changes since the oldest stored revision, and in the last two minutes
   keelson diff -n shop --summary
-  keelson diff deploy/web -n shop --at=2m
+  keelson diff deploy/web -n shop --since=2m
 
   # Between two revisions
   keelson diff deploy/web -n shop --revision=48211 --to-revision=48230
@@ -44,10 +45,14 @@ func newDiff(environ []string) *cobra.Command {
 	f.StringVar(&m.At[0], "at", "", "first `time`, instead of --revision: "+cli.TimeFormats)
 	f.Int64Var(&m.Revision[1], "to-revision", 0, "second `revision` (default the newest)")
 	f.StringVar(&m.At[1], "to-at", "", "second `time`, instead of --to-revision")
+	cli.AddSince(cmd)
+	cli.AddAlias(f, "until", "to-at")
+	var format string
+	cli.AddOutput(cmd, &format)
 	summary := f.Bool("summary", false, "print one line for each object: created, changed or deleted")
 	flags.Access.AddSecond(f)
 	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		n, err := compare(ctx, cmd, flags, *m, *summary)
+		n, err := compare(ctx, cmd, flags, *m, *summary, format)
 		if err != nil {
 			return &cli.CompareError{Err: err}
 		}
@@ -61,7 +66,7 @@ func newDiff(environ []string) *cobra.Command {
 
 // compare prints the differences between the two sides, and returns the number of keys
 // that differ.
-func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m source.Pair, summary bool) (n int, err error) {
+func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m source.Pair, summary bool, format string) (n int, err error) {
 	if err := m.Open(ctx, flags); err != nil {
 		return 0, err
 	}
@@ -97,7 +102,15 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 		cli.Notef(cmd, "comparing revision %d of %s with revision %d of %s", m.Revision[0], m.First.Location, m.Revision[1], m.Second.Location)
 	}
 	var out bytes.Buffer // a retry must not repeat lines
-	if n, err = d.Print(ctx, &out, what.Selection(), differing); err == nil {
+	err = d.Each(ctx, what.Selection(), differing, func(one objects.Difference) error {
+		n++
+		if format == "json" {
+			return printJSONLines(&out, []objects.Difference{one})
+		}
+		_, err := out.WriteString(printable.Lines(one.String()))
+		return err
+	})
+	if err == nil {
 		_, err = out.WriteTo(cmd.OutOrStdout())
 	}
 	warnUnmatched(cmd, m.First)

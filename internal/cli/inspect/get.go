@@ -23,7 +23,7 @@ Use kubectl names: deploy/web, pods, svc,cm, crd/ships.example.com. "all" means 
 object of the namespace. Get prints a single named object as YAML and a list as a table;
 -o chooses another format. To read other programs' data, specify its key.`
 
-const getExamples = `  # From the keelson or etcd on this machine
+const getExamples = `  # From the keelson, etcd or kine on this machine
   keelson get deploy/web -n shop
   keelson get pods -A -o wide
 
@@ -31,11 +31,9 @@ const getExamples = `  # From the keelson or etcd on this machine
   keelson get cm,svc -n shop -o yaml --from=backup.db
   keelson get nodes --from=/var/lib/keelson
 
-  # From the etcd of a kubeadm cluster
-  keelson get pods -A --from=https://127.0.0.1:2379 \
-    --cacert=/etc/kubernetes/pki/etcd/ca.crt \
-    --cert=/etc/kubernetes/pki/etcd/peer.crt \
-    --key=/etc/kubernetes/pki/etcd/peer.key
+  # From another server
+  keelson get pods -A --from=https://10.0.0.1:2379 \
+    --cacert=ca.crt --cert=client.crt --key=client.key
 
   # An object at an earlier revision or time, and a plain key
   keelson get deploy/web -n shop --revision=48211
@@ -84,14 +82,11 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		format  string
 		managed bool
 	)
-	cmd.Flags().StringVarP(&format, "output", "o", "", "`format`: yaml, json, name or wide")
+	cli.AddOutput(cmd, &format, "yaml", "name", "wide")
 	flags.AddStateFlags()
 	cmd.Flags().BoolVar(&managed, "show-managed-fields", false, "print managedFields in YAML and JSON")
 	listing := cmd.Args == nil
 	cmd.RunE = cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
-		if _, ok := objectFormats[format]; !ok {
-			return config.Usagef("--output %s: use yaml, json, name or wide", format)
-		}
 		all, err := flags.OpenState(ctx, false)
 		if err != nil {
 			return err

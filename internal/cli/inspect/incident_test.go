@@ -46,7 +46,8 @@ func checkIncident(t *testing.T, server string) {
 	if gotAll, gotEdits := count("log -A --summary" + scope + until); edits == 0 || gotAll != all || gotEdits != edits {
 		t.Errorf("the summary has %d changes with %d edits, and the log %d with %d", gotAll, gotEdits, all, edits)
 	}
-	if out := prints(t, clitest.ExitOK, "log -A --summary"+scope+until, "deleted"); strings.Count(out, "\n") > edits+12 {
+	out := clitest.MustRun(t, strings.Fields("log -A --summary"+scope+until)...) // without the progress notes of a slow machine
+	if !strings.Contains(out, "deleted") || strings.Count(out, "\n") > edits+12 {
 		t.Errorf("the summary of %d edits is too long:\n%s", edits, out)
 	}
 	versions, _ := count("log " + aged.Large + scope)

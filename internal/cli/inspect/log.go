@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -41,7 +42,8 @@ In a running cluster most changes are status updates by controllers.
 pipeline, such as a Helm upgrade. --summary does the same in a terminal, and otherwise groups
 the changes by object. With --audit-log, log also names the users.
 
-Events and leases appear only if you name them.`
+Events and leases appear only if you name them. -o wide prints all changed fields, and
+-o json prints one line of JSON per version.`
 
 const logExamples = `  keelson log -A --since=1h --summary
   keelson log --operation=48230
@@ -49,7 +51,7 @@ const logExamples = `  keelson log -A --since=1h --summary
   keelson log -n shop --since=10:00 --until=10:15 --by=helm
   keelson log deploy/web -n shop
   keelson log deploy/web -n shop --no-status
-  keelson log -n shop --since=10m
+  keelson log -n shop --since=10m -f
   keelson log ns/shop --from=backup.db
   keelson log deploy/web -n shop --from=/backup --from=http://127.0.0.1:2379
   keelson log cm -A -o wide`
@@ -62,7 +64,8 @@ func newLog(environ []string) *cobra.Command {
 		Example: logExamples,
 	}
 	flags, l, f := source.AddObjectFlags(cmd, environ), &logger{cmd: cmd}, cmd.Flags()
-	f.StringVarP(&l.format, "output", "o", "", "`format`: wide to print all fields, or json to print one line of JSON per version")
+	cli.AddOutput(cmd, &l.format, "wide")
+	f.BoolVarP(&l.follow, "follow", "f", false, "then print new changes until you press Ctrl-C")
 	f.BoolVar(&l.noStatus, "no-status", false, "omit changes to status")
 	f.StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
 	f.StringVar(&l.until, "until", "", "omit changes after this `time`")
@@ -76,11 +79,8 @@ func newLog(environ []string) *cobra.Command {
 }
 
 func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (err error) {
-	if !slices.Contains([]string{"", "wide", "json"}, l.format) {
-		return config.Usagef("--output %s: use wide or json", l.format)
-	}
 	since, until, err := parsePeriod(flags.Since, l.until, time.Now())
-	if err := cmp.Or(err, checkOperation(l.cmd, flags, l.operation)); err != nil {
+	if err := cmp.Or(err, l.checkFollow(), checkOperation(l.cmd, flags, l.operation)); err != nil {
 		return err
 	}
 	all, err := flags.Open(ctx, true)
@@ -93,6 +93,8 @@ func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (e
 	switch {
 	case err != nil:
 		return err
+	case l.follow && (all.Joined || all.Location.Kind != cli.KindServer):
+		return config.Usagef("--follow needs a running server as its only source")
 	case l.operation != 0 && len(args) == 0:
 		return l.printOperation(ctx, all, nil)
 	case l.operation != 0:
@@ -116,6 +118,12 @@ func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (e
 	}
 	unkept.Warn(all.Store, what)
 	warnUnmatched(l.cmd, all)
+	if l.follow {
+		if l.printed == 0 {
+			cli.Notef(l.cmd, "waiting for changes%s", namespaceHint(l.cmd, what))
+		}
+		return l.followChanges(ctx, all, what.Selection())
+	}
 	newest, compacted := all.Revisions()
 	if !stored {
 		return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(l.cmd, what))
@@ -161,6 +169,7 @@ type logger struct {
 	cmd      *cobra.Command
 	format   string
 	noStatus bool
+	follow   bool
 	by       writers.Names
 
 	summary, operations bool
@@ -168,6 +177,7 @@ type logger struct {
 	until               string
 
 	printed int
+	widths  []int // of the columns that are printed, except the last
 	gaps    objects.GapLines
 }
 
@@ -185,20 +195,31 @@ func (l *logger) fields() int {
 	return 3
 }
 
+// align joins the cells of a row. A column never gets narrower than in earlier parts of the output.
+func (l *logger) align(cells []string) string {
+	for i := range l.widths {
+		l.widths[i] = max(l.widths[i], utf8.RuneCountInString(cells[i]))
+		cells[i] = fmt.Sprintf("%-*s", l.widths[i], cells[i])
+	}
+	return strings.Join(cells, "\t")
+}
+
 func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.Selection) (stored bool, err error) {
 	parts := 0
 	write := func(lines []*objects.LogLine) error {
 		parts++
+		lines = slices.DeleteFunc(lines, func(line *objects.LogLine) bool { return line.Revision <= s.After })
 		if l.format == "json" {
 			return printJSONLines(l.cmd.OutOrStdout(), lines)
 		}
 		buffer := bufio.NewWriter(l.cmd.OutOrStdout())
 		out := newColumns(buffer)
-		if parts == 1 {
-			fmt.Fprintln(out, logHeader)
+		if l.widths == nil {
+			l.widths = make([]int, strings.Count(logHeader, "\t"))
+			fmt.Fprintln(out, l.align(strings.Split(logHeader, "\t")))
 		}
 		for _, line := range lines {
-			fmt.Fprintln(out, strings.Join(line.Cells(l.fields()), "\t"))
+			fmt.Fprintln(out, l.align(line.Cells(l.fields())))
 		}
 		return errors.Join(out.Flush(), buffer.Flush())
 	}
@@ -222,7 +243,7 @@ func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.S
 	if parts > 0 && errors.Is(err, rpctypes.ErrCompacted) { // starting over would repeat lines
 		return stored, errors.New("the start of the history expired while it was read, so the output is incomplete: try again, or use --since")
 	}
-	if _, terminal := l.cmd.OutOrStdout().(*cli.Terminal); terminal && l.printed > screenLines {
+	if _, terminal := l.cmd.OutOrStdout().(*cli.Terminal); terminal && !l.follow && l.printed > screenLines {
 		cli.Notef(l.cmd, "to see the changes of people and pipelines first, add --summary")
 	}
 	return stored, err

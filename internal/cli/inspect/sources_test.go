@@ -384,8 +384,8 @@ func TestMistypedSelectionAndSource(t *testing.T) {
 	s.Object("/registry/configmaps/default/app", "v1", "ConfigMap", managed("one", "01"), "")
 	clitest.Prints(t, clitest.ExitOK, "diff --revision=3 --from="+s.Endpoint, "only the namespace default was compared")
 	clitest.Prints(t, clitest.ExitOK, "log --since=2200-01-01T00:00:00Z --from="+s.Endpoint, "no changes found", "use -n or -A")
-	clitest.Prints(t, clitest.ExitFailed, "get cm --from=127.0.0.1:1", "begins with http://")
-	clitest.Prints(t, clitest.ExitUsage, "diff --to=localhost:1 --from="+s.Endpoint, "begins with http://")
+	clitest.Prints(t, clitest.ExitFailed, "get cm --from=127.0.0.1:1", "does a server run there")
+	clitest.Prints(t, clitest.ExitUsage, "diff --to=localhost:1 --from="+s.Endpoint, "does a server run there")
 }
 
 func TestAtWarnsOfAGap(t *testing.T) {

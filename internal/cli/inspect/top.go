@@ -3,7 +3,6 @@ package inspect
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -47,14 +46,16 @@ func newTop(environ []string) *cobra.Command {
 	f.IntVar(&t.show, "show", 20, "number of lines to print; 0 prints all")
 	f.BoolVar(&t.Objects, "objects", false, "name single objects, not resources")
 	f.StringVarP(&t.Namespace, "namespace", "n", "", "count only this `namespace`")
+	cli.CompleteFlag(cmd, "namespace", flags.CompleteNamespace)
+	f.BoolVarP(&flags.AllNamespaces, "all-namespaces", "A", false, "count all namespaces, which is the default")
 	f.StringVar(&flags.Since, "since", "", "show the growth or the writes since this `time`: "+cli.TimeFormats)
-	f.StringVarP(&t.format, "output", "o", "", "`format`: json")
+	cli.AddOutput(cmd, &t.format)
 	cmd.RunE = retrying(func(ctx context.Context, _ *cobra.Command, _ []string) (err error) {
 		if t.show < 0 {
 			return config.Usagef("--show=%d: use 0 for all lines", t.show)
 		}
-		if t.format != "" && t.format != "json" {
-			return config.Usagef("--output %s: use json", t.format)
+		if flags.AllNamespaces {
+			t.Namespace = ""
 		}
 		if t.since, err = flags.SinceTime(); err != nil {
 			return err
@@ -193,7 +194,5 @@ func (t *top) printJSON(usage objects.Usage, first, second string, fields func(o
 			items = append(items, item)
 		}
 	})
-	out := json.NewEncoder(t.cmd.OutOrStdout())
-	out.SetIndent("", "  ")
-	return out.Encode(map[string]any{"items": items, "total": fields(total)})
+	return cli.PrintJSON(t.cmd, map[string]any{"items": items, "total": fields(total)})
 }

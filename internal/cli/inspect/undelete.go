@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
@@ -39,7 +39,7 @@ past version of any object; keelson log lists the revisions.`
 
 const undeleteExamples = `  # List recent deletions, then preview and restore a namespace
   keelson undelete
-  keelson undelete ns/shop --apply --dry-run
+  keelson undelete ns/shop --dry-run
   keelson undelete ns/shop --apply
 
   # One object, from a backup
@@ -56,7 +56,7 @@ func newUndelete(environ []string) *cobra.Command {
 		Long:    undeleteHelp,
 		Example: undeleteExamples,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 && slices.ContainsFunc([]string{"apply", "revision", "at", "raw", "show-secrets"}, cmd.Flags().Changed) {
+			if len(args) == 0 && slices.ContainsFunc([]string{"apply", "dry-run", "revision", "at", "raw", "show-secrets"}, cmd.Flags().Changed) {
 				return config.Usagef("name the deleted object: keelson undelete ns/shop; keelson undelete alone lists recent deletions")
 			}
 			return nil
@@ -68,38 +68,50 @@ func newUndelete(environ []string) *cobra.Command {
 	cmd.Flags().StringVar(&flags.Since, "since", "", "when listing, or restoring by type, leave out objects that were deleted before this `time`; "+
 		"also fetch a continuous backup only from the last full copy before it: "+cli.TimeFormats)
 	var request undelete.Request
-	cmd.Flags().StringSliceVar(&request.Include, "include", nil, "also restore objects that are left out for these `reasons`: "+undelete.IncludeChoices)
+	choices := english.WordSeries(undelete.Includable, "or")
+	cmd.Flags().StringSliceVar(&request.Include, "include", nil, "also restore objects that are left out for these `reasons`: "+choices)
+	cli.Offer(cmd, "include", undelete.Includable...)
 	cmd.Flags().BoolVar(&request.NoContents, "no-contents", false, "restore a namespace or a custom resource definition without the objects in it")
 	apply := addApplyFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		for _, name := range request.Include {
-			if !undelete.ValidInclude(name) {
-				return config.Usagef("--include=%s: use %s", name, undelete.IncludeChoices)
+			if !slices.Contains(undelete.Includable, name) {
+				return config.Usagef("--include=%s: use %s", name, choices)
 			}
-		}
-		api, err := apply.open(cmd, environ)
-		if err != nil {
-			return err
 		}
 		if request.Since, err = flags.SinceTime(); err != nil {
 			return err
 		}
-		var plan *undelete.Plan
-		err = retrying(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
-			if len(args) == 0 {
-				return listDeletions(ctx, cmd, flags, request.Since)
-			}
-			if plan, err = planUndelete(ctx, cmd, flags, request, api); err != nil || api != nil {
-				return err
-			}
-			return printPlan(cmd, plan)
-		})(cmd, args)
-		if err != nil || api == nil {
-			return err
+		apply.apply = apply.apply || apply.dryRun
+		run := func() error { return runUndelete(cmd, flags, apply, request, environ) }
+		if apply.apply {
+			return apply.withReport(cmd, run)
 		}
-		return apply.run(cmd, plan, api)
+		return run()
 	}
 	return cmd
+}
+
+func runUndelete(cmd *cobra.Command, flags *source.Flags, apply *applyFlags, request undelete.Request, environ []string) error {
+	api, err := apply.open(cmd, flags, environ)
+	if err != nil {
+		return err
+	}
+	request.JSON = apply.format == "json"
+	var plan *undelete.Plan
+	err = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		if len(args) == 0 {
+			return listDeletions(ctx, cmd, flags, request)
+		}
+		if plan, err = planUndelete(ctx, cmd, flags, request, api); err != nil || api != nil {
+			return err
+		}
+		return printPlan(cmd, plan, request.JSON)
+	})(cmd, cmd.Flags().Args())
+	if err != nil || api == nil {
+		return err
+	}
+	return apply.run(cmd, plan, api)
 }
 
 // planUndelete completes the request from the arguments, and makes its plan. api is nil without --apply.
@@ -150,7 +162,7 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 const maxDeletions = 20
 
 // listDeletions prints the recent deletions, in all namespaces unless -n is set.
-func listDeletions(ctx context.Context, cmd *cobra.Command, flags *source.Flags, since time.Time) (err error) {
+func listDeletions(ctx context.Context, cmd *cobra.Command, flags *source.Flags, r undelete.Request) (err error) {
 	flags.AllNamespaces = flags.AllNamespaces || !cmd.Flags().Changed("namespace")
 	all, err := flags.Open(ctx, true)
 	if err != nil {
@@ -165,11 +177,14 @@ func listDeletions(ctx context.Context, cmd *cobra.Command, flags *source.Flags,
 	if err != nil {
 		return err
 	}
-	if lines = objects.LinesSince(lines, since); len(lines) == 0 {
+	if lines = objects.LinesSince(lines, r.Since); len(lines) == 0 {
 		cli.Notef(cmd, "no deletions found in %s%s", all.Name, all.Reach(ctx))
 		return nil
 	}
-	if n := len(lines); n > maxDeletions && since.IsZero() {
+	if r.JSON {
+		return printJSONLines(cmd.OutOrStdout(), lines)
+	}
+	if n := len(lines); n > maxDeletions && r.Since.IsZero() {
 		cli.Notef(cmd, "showing the last %d of %d deletions; for more, use --since=24h", maxDeletions, n)
 		lines = lines[n-maxDeletions:]
 	}
@@ -185,11 +200,13 @@ func listDeletions(ctx context.Context, cmd *cobra.Command, flags *source.Flags,
 }
 
 // printPlan prints the manifests, and on stderr what they lack.
-func printPlan(cmd *cobra.Command, plan *undelete.Plan) error {
+func printPlan(cmd *cobra.Command, plan *undelete.Plan, asJSON bool) error {
 	out, separator := bufio.NewWriter(cmd.OutOrStdout()), ""
 	for _, m := range plan.Manifests {
-		fmt.Fprintf(out, "%s%s", separator, m.YAML)
-		separator = "---\n"
+		fmt.Fprintf(out, "%s%s", separator, m.Text)
+		if !asJSON {
+			separator = "---\n"
+		}
 	}
 	if err := out.Flush(); err != nil {
 		return err

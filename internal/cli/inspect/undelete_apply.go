@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/objects"
 	"github.com/keelson-io/keelson/internal/kube/restore"
@@ -21,21 +23,25 @@ import (
 type applyFlags struct {
 	apply, dryRun, yes bool
 	options            client.Options
+	format             string
+	report             *runReport // set by withReport
 }
 
 func addApplyFlags(cmd *cobra.Command) *applyFlags {
 	a, f := &applyFlags{}, cmd.Flags()
 	f.BoolVar(&a.apply, "apply", false, "create the objects through the Kubernetes API server instead of printing them")
-	f.BoolVar(&a.dryRun, "dry-run", false, "with --apply, report what would happen and change nothing")
-	f.BoolVar(&a.yes, "yes", false, "with --apply, do not ask before restoring objects into another cluster")
+	f.BoolVar(&a.dryRun, "dry-run", false, "report what --apply would do, and change nothing")
+	f.BoolVarP(&a.yes, "yes", "y", false, "with --apply, do not ask before restoring objects into another cluster")
 	f.StringVar(&a.options.Kubeconfig, "kubeconfig", "", "with --apply, the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
 	f.StringVar(&a.options.Context, "context", "", "with --apply, the `name` of the kubeconfig's context (default its current context)")
+	cli.ConnectionFlags.Add(f, "kubeconfig", "context")
+	cli.AddOutput(cmd, &a.format)
 	return a
 }
 
 // open returns a client of the API server, or nil without --apply.
-func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*client.Client, error) {
-	for _, name := range []string{"dry-run", "kubeconfig", "context"} {
+func (a *applyFlags) open(cmd *cobra.Command, from *source.Flags, environ []string) (*client.Client, error) {
+	for _, name := range []string{"kubeconfig", "context"} {
 		switch flag := cmd.Flags().Lookup(name); {
 		case !flag.Changed:
 		case !a.apply:
@@ -47,16 +53,20 @@ func (a *applyFlags) open(cmd *cobra.Command, environ []string) (*client.Client,
 	if !a.apply {
 		return nil, nil
 	}
-	return a.connect(cmd, environ)
+	return a.connect(cmd, from, environ)
 }
 
-// connect reads the kubeconfig.
-func (a *applyFlags) connect(cmd *cobra.Command, environ []string) (*client.Client, error) {
+// connect reads the user's kubeconfig, or without one, that of this machine's control plane.
+func (a *applyFlags) connect(cmd *cobra.Command, from *source.Flags, environ []string) (*client.Client, error) {
 	a.options.Environ, a.options.Stderr = environ, cmd.ErrOrStderr()
 	if in, ok := cmd.InOrStdin().(*os.File); ok && cli.IsTerminal(in) {
 		a.options.Terminal = in
 	}
 	api, err := client.Open(a.options)
+	if local := from.LocalKubeconfig(); errors.Is(err, client.ErrNoDefault) && local != "" {
+		_ = cmd.Flags().Set("kubeconfig", local) // as a flag, it is also in the commands that are printed
+		api, err = client.Open(a.options)
+	}
 	if err != nil {
 		return nil, config.Usagef("%s", err)
 	}
@@ -95,8 +105,27 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 	return nil
 }
 
-func outcomePrinter(cmd *cobra.Command) func(restore.Outcome) {
-	return func(o restore.Outcome) { cli.Printf(cmd, "%s: %s", o.Title, o.Text) }
+// withReport runs the command. With -o json, stdout gets only the report, and stderr gets the text if a question may follow.
+func (a *applyFlags) withReport(cmd *cobra.Command, run func() error) error {
+	a.report = newRunReport(a.dryRun)
+	if a.format != "json" {
+		return run()
+	}
+	stdout, text := cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if a.dryRun || a.yes {
+		text = io.Discard
+	}
+	cmd.SetOut(text)
+	err := run()
+	cmd.SetOut(stdout)
+	return a.report.finish(cmd, err)
+}
+
+func (a *applyFlags) outcomePrinter(cmd *cobra.Command) func(restore.Outcome) {
+	return func(o restore.Outcome) {
+		a.report.addOutcome(o)
+		cli.Printf(cmd, "%s: %s", o.Title, o.Text)
+	}
 }
 
 // run creates the objects through the API server, and reports each on stdout.
@@ -112,7 +141,8 @@ func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Cl
 	cli.Notef(cmd, "%s the API server %s (context %s)", action, escape(api.Server), escape(api.Context))
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	sum, err := plan.Apply(ctx, api, restore.Options{DryRun: a.dryRun, Report: outcomePrinter(cmd)})
+	sum, err := plan.Apply(ctx, api, restore.Options{DryRun: a.dryRun, Report: a.outcomePrinter(cmd)})
+	a.report.addUndelete(plan, sum)
 	for _, text := range sum.Warnings {
 		cli.Warnf(cmd, "%s", text)
 	}

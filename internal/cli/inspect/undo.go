@@ -78,40 +78,54 @@ func newUndo(environ []string) *cobra.Command {
 	f.Lookup("at").Usage = "go back to this `time`: " + cli.TimeFormats
 	f.Lookup("revision").Usage = "go back to this `revision`"
 	f.Lookup("raw").Hidden = true
+	cli.AddSince(cmd)
 	f.Int64Var(&u.request.Operation, "operation", 0, "take back only the operation with this `revision`, as keelson log --operations lists it")
 	f.StringSliceVar((*[]string)(&u.request.By), "by", nil, "take back only the changes of these `writers`"+writersHelp)
 	f.StringSliceVar(&u.request.Exclude, "exclude", nil, "leave these `names` alone: types, objects as TYPE/NAME, or writers")
 	include := f.StringSlice("include", nil, "also change what is left for these `reasons`: "+undoReasons)
+	cli.Offer(cmd, "include", decide.Overridable...)
+	cli.CompleteFlag(cmd, "exclude", func(ctx context.Context, _ []string, typed string) []string {
+		return u.flags.CompleteObject(ctx, nil, typed)
+	})
 	f.BoolVar(&u.partial, "partial", false, "continue even if some objects cannot be taken back")
 	f.BoolVar(&u.dryRun, "dry-run", false, "show and check the plan, and change nothing")
-	f.BoolVar(&u.yes, "yes", false, "do not ask")
+	f.BoolVarP(&u.yes, "yes", "y", false, "do not ask")
+	cli.AddOutput(cmd, &u.format)
 	f.StringVar(&u.options.Kubeconfig, "kubeconfig", "", "the kubeconfig `file` (default $KUBECONFIG, or ~/.kube/config)")
 	f.StringVar(&u.options.Context, "context", "", "the `name` of the kubeconfig's context (default its current context)")
+	cli.ConnectionFlags.Add(f, "kubeconfig", "context")
 	u.flags.AddAuditFlag()
 	u.flags.AddSettingsFlag()
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if err := u.parse(*include); err != nil {
 			return err
 		}
-		plan, err := u.plan()
-		if err != nil {
-			return err
-		}
-		api, err := u.connect(cmd, environ)
-		if err != nil {
-			u.print(plan)
-			return err
-		}
-		defer api.Close()
-		if err := u.review(plan, api); err != nil || u.dryRun || len(plan.Steps) == 0 {
-			return err
-		}
-		if err := u.confirm(plan, api); err != nil {
-			return err
-		}
-		return u.execute(plan, api)
+		return u.withReport(cmd, u.run)
 	}
 	return cmd
+}
+
+func (u *undoer) run() error {
+	api, connectErr := u.connect(u.cmd, u.flags, u.environ)
+	if connectErr == nil {
+		defer api.Close()
+	}
+	plan, err := u.plan()
+	if err != nil {
+		return err
+	}
+	defer u.report.addUndo(plan, u.commands)
+	if connectErr != nil {
+		u.print(plan)
+		return connectErr
+	}
+	if err := u.review(plan, api); err != nil || u.dryRun || len(plan.Steps) == 0 {
+		return err
+	}
+	if err := u.confirm(plan, api); err != nil {
+		return err
+	}
+	return u.execute(plan, api)
 }
 
 const undoReasons = "data, finalizers, jobs, controlled, doubtful or suspended"
@@ -210,7 +224,7 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	if u.yes {
 		u.commands.flags += " --yes"
 	}
-	omitted := []string{"at", "revision", "operation", "by", "include", "partial", "yes", source.AuditFlag}
+	omitted := []string{"at", "revision", "operation", "by", "include", "partial", "yes", "output", source.AuditFlag}
 	var scope string
 	if plan.Operation != nil && len(u.request.Targets) == 0 {
 		omitted, scope = append(omitted, "namespace", "all-namespaces"), " -A"
@@ -302,7 +316,8 @@ func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	ctx, stop := cli.Interruptible(u.cmd)
 	defer stop()
-	failed, err := plan.Apply(ctx, api, u.partial, outcomePrinter(u.cmd))
+	failed, err := plan.Apply(ctx, api, u.partial, u.outcomePrinter(u.cmd))
+	u.report.Revert = u.revert
 	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
 	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)
 	switch {

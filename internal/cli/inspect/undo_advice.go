@@ -15,8 +15,12 @@ type undoCommands struct {
 	cluster string // the flags that select the API server, for both keelson and kubectl
 }
 
-// nextSteps returns the advice as a script with comments, or "".
 func (c undoCommands) nextSteps(all []decide.Advice) string {
+	return section("Next steps:", c.script(all))
+}
+
+// script returns the advice as commands with comments.
+func (c undoCommands) script(all []decide.Advice) []string {
 	var lines, afterwards []string
 	for _, a := range all {
 		lines = slices.Concat(lines, []string{"# " + a.Why + "."}, c.format(a.Commands), c.format(a.Finally))
@@ -25,7 +29,7 @@ func (c undoCommands) nextSteps(all []decide.Advice) string {
 	if slices.ContainsFunc(all, func(a decide.Advice) bool { return a.Again }) {
 		lines = slices.Concat(lines, []string{"# Then repeat the undo.", c.again}, afterwards)
 	}
-	return section("Next steps:", lines)
+	return lines
 }
 
 func (c undoCommands) format(commands []decide.Command) (lines []string) {

@@ -35,11 +35,13 @@ const (
 	configFile = configDir + "/keelson.yaml"
 )
 
-func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine, error) {
-	service, err := installed.Find("")
-	if err != nil {
-		return nil, err
-	} else if service == nil || !service.Systemd {
+// packagedService stands in for packaging/keelson.yaml in a dry run before the installation.
+var packagedService = installed.Service{Name: "keelson", User: "keelson", Systemd: true, Args: []string{
+	"--data-dir=/var/lib/keelson", "--listen-client-urls=" + cli.PackagedServer, "--snapshot-schedule=@daily", "--snapshot-dir=/var/backups/keelson",
+}}
+
+func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Duration) (*switchover.Machine, error) {
+	if service == nil || !service.Systemd {
 		return nil, switchover.ErrLayout.Errorf("the systemd service keelson is not installed")
 	}
 	flags := cli.AddDataFlags(new(cobra.Command))
@@ -49,6 +51,9 @@ func thisMachine(cmd *cobra.Command, timeout time.Duration) (*switchover.Machine
 	data, err := flags.Location(cmd, service.Environ)
 	if err != nil {
 		return nil, err
+	}
+	if service == &packagedService {
+		flags.Config.ConfigFile = configFile
 	}
 	server, dir := flags.Config.Server, data.Directory()
 	isNode := server.Cluster.InitialCluster != "" || len(server.Cluster.FlagsForNodes()) > 0

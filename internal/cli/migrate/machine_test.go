@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
@@ -30,5 +31,17 @@ func TestResumeAfterExport(t *testing.T) {
 	testaid.Must(t, errors.Join(err, db.Close()))
 	if _, err := switchover.NewPlan(t.Context(), m, false); !errors.Is(err, switchover.ErrOldUsed) {
 		t.Errorf("after a write to the export: %v", err)
+	}
+}
+
+// TestPackagedService: a dry run before the installation assumes what the package then installs.
+func TestPackagedService(t *testing.T) {
+	text, err := os.ReadFile("../../../packaging/keelson.yaml")
+	testaid.Must(t, err)
+	flags := strings.NewReplacer("\n", "\n--", ": ", "=", `"`, "").Replace(string(text))
+	for _, flag := range packagedService.Args {
+		if !strings.Contains(flags, flag+"\n") {
+			t.Errorf("the package does not set %s", flag)
+		}
 	}
 }

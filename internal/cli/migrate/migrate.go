@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -58,15 +59,21 @@ func run(cmd *cobra.Command, o options) error {
 	if os.Geteuid() != 0 {
 		return errors.New("migrate stops and starts services: run it as root")
 	}
-	lock, err := os.Open(configDir)
-	if err != nil {
-		return advice.Hint(err, ": install keelson's deb or rpm package first, or follow docs/migration.md")
+	service, err := installed.Find("")
+	switch {
+	case err != nil:
+		return explain(nil, err)
+	case service == nil && o.dryRun:
+		cli.Notef(cmd, "keelson's package is not installed, so this plan assumes its default settings")
+		service = &packagedService
+	default:
+		lock, err := lockMachine()
+		if err != nil {
+			return err
+		}
+		defer func() { _ = lock.Close() }()
 	}
-	defer func() { _ = lock.Close() }()
-	if errors.Is(unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
-		return errors.New("another keelson migrate is running")
-	}
-	m, err := thisMachine(cmd, o.timeout)
+	m, err := thisMachine(cmd, service, o.timeout)
 	if err != nil {
 		return explain(nil, err)
 	}
@@ -108,6 +115,18 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "%s", p.Growth())
 	}
 	return nil
+}
+
+// lockMachine keeps other migrations out until the file is closed.
+func lockMachine() (*os.File, error) {
+	lock, err := os.Open(configDir)
+	if err != nil {
+		return nil, advice.Hint(err, ": install keelson's deb or rpm package first, or follow docs/migration.md")
+	}
+	if errors.Is(unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		return nil, errors.Join(errors.New("another keelson migrate is running"), lock.Close())
+	}
+	return lock, nil
 }
 
 func printPlan(cmd *cobra.Command, p *switchover.Plan) {

@@ -46,7 +46,7 @@ func (o *Reader) CommandWithout(flags ...string) string { return o.command(nil, 
 func (o *Reader) command(more, omitted []string) string {
 	line := o.cmd.CommandPath() + o.arguments()
 	line += o.formatFlags(func(name string) bool {
-		return !slices.Contains([]string{"from", "endpoints", "password", "to-user"}, name) && !slices.Contains(omitted, name)
+		return !slices.Contains([]string{"from", "password", "to-user"}, name) && !slices.Contains(omitted, name)
 	})
 	if len(o.flags.From)+len(more) > 0 {
 		line += o.formatSources(slices.Concat(o.From, more))
@@ -57,7 +57,7 @@ func (o *Reader) command(more, omitted []string) string {
 func (o *Reader) formatFlags(wanted func(name string) bool) (flags string) {
 	o.cmd.Flags().Visit(func(f *pflag.Flag) {
 		switch list, isList := f.Value.(pflag.SliceValue); {
-		case !wanted(f.Name):
+		case !wanted(f.Name), !f.Changed, f.Value.Type() == "func": // an alias has set another flag
 		case f.Name == "from":
 			flags += o.formatSources(o.From)
 		case f.Name == "user": // the flag would override a variable that has the password, and a colon would begin one
@@ -78,7 +78,7 @@ func (o *Reader) formatFlags(wanted func(name string) bool) (flags string) {
 func (o *Reader) formatSources(sources []string) (flags string) {
 	for _, from := range sources {
 		name := " --from="
-		if o.flags.servers[from] && !strings.Contains(from, "://") { // --from would take host:port for a file
+		if o.flags.servers[from] && !strings.Contains(from, "://") { // a file may have that name
 			name = " --endpoints="
 		}
 		flags += name + shellquote.Word(from)

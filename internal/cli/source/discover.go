@@ -63,7 +63,10 @@ func (o *Flags) sources(ctx context.Context) (all []part, err error) {
 		} else {
 			at := cli.ServerLocation(cli.LookupEnviron(o.environ, cli.EtcdctlPrefix+"ENDPOINTS"))
 			if at.Address == "" {
-				at.Address = cli.NearestServer(ctx, o.Access.ClientConfig(false), defaultServer, cli.PackagedServer)
+				at.Address, err = o.localServer(ctx)
+			}
+			if err != nil {
+				return nil, err
 			}
 			texts, o.servers[at.Address] = []string{at.Address}, true
 		}
@@ -87,7 +90,7 @@ func (o *Flags) sources(ctx context.Context) (all []part, err error) {
 			return nil, err
 		}
 		if found = withoutEmpty(found); found == nil {
-			at, err := cli.ParseLocation(text)
+			at, err := cli.ParseSource(text)
 			if err != nil {
 				return nil, err
 			}

@@ -51,10 +51,7 @@ type Flags struct {
 	audit      *audit.Log // set by Open
 }
 
-// defaultServer is the source if none is given.
-const defaultServer = "http://127.0.0.1:2379"
-
-const defaultSource = "(default " + defaultServer + ", or if nothing listens there, the service that keelson's packages install)"
+const defaultSource = "(default " + cli.DefaultServer + ", the installed service, or the datastore of this kubeadm, k3s or k0s node)"
 
 // AddFlags adds the flags that select the sources.
 func AddFlags(cmd *cobra.Command, environ []string) *Flags {
@@ -64,7 +61,7 @@ func AddFlags(cmd *cobra.Command, environ []string) *Flags {
 	f.SortFlags = false
 	f.StringArrayVar(&o.From, "from", nil, "`source` to read: a server, data directory, database, snapshot or continuous backup, "+
 		"or a directory of snapshots; several are read as one history; or KEELSON_FROM "+defaultSource)
-	f.Func("endpoints", "--from, as other commands name a server", func(text string) error {
+	f.Func("endpoints", "--from for the client `URLs` of a server; or ETCDCTL_ENDPOINTS", func(text string) error {
 		if text == "" {
 			return errors.New("name a server's client URL")
 		}
@@ -72,12 +69,12 @@ func AddFlags(cmd *cobra.Command, environ []string) *Flags {
 		o.servers[address] = true
 		return f.Set("from", address)
 	})
-	f.Lookup("endpoints").Hidden = true
 	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; by default it is detected if /registry has no objects")
 	f.StringVar(&o.Encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file`")
 	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")
 	f.String(cli.IdentityFlag, "", "`file` with the private keys of encrypted backups; or KEELSON_BACKUP_IDENTITY_FILE")
 	o.Access.Add(f)
+	cli.SourceFlags.Add(f, "from", "endpoints", "etcd-prefix", "encryption-provider-config", "timeline", cli.IdentityFlag)
 	return o
 }
 
@@ -91,6 +88,9 @@ func AddObjectFlags(cmd *cobra.Command, environ []string) *Flags {
 	f.BoolVar(&o.Raw, "raw", false, "treat all arguments as stored keys, not only those that begin with /; "+
 		"a key that ends with / or * selects all keys with that prefix")
 	f.BoolVar(&o.ShowSecrets, "show-secrets", false, "print the values of Secrets")
+	cli.ObjectFlags.Add(f, "namespace", "all-namespaces", "selector", "raw", "show-secrets")
+	cli.CompleteFlag(cmd, "namespace", o.CompleteNamespace)
+	cmd.ValidArgsFunction = cli.Completer(o.CompleteObject)
 	return o
 }
 

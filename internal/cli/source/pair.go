@@ -61,7 +61,7 @@ func (m *Pair) Open(ctx context.Context, flags *Flags) (err error) {
 		if found != nil {
 			to = found[0]
 		} else if err == nil {
-			to.Location, err = cli.ParseLocation(m.To)
+			to.Location, err = cli.ParseSource(m.To)
 		}
 		if err != nil {
 			return err

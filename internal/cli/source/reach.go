@@ -32,7 +32,7 @@ type reach struct {
 // reportTimeout limits the wait for a server's health report.
 const reportTimeout = 15 * time.Second
 
-var localServer = regexp.MustCompile(`^(unixs?:|(https?://)?(localhost|127\.0\.0\.1|\[::1\]):)[^,]*$`)
+var localAddress = regexp.MustCompile(`^(unixs?:|(https?://)?(localhost|127\.0\.0\.1|\[::1\]):)[^,]*$`)
 
 // reach asks the server. Only keelson answers, and the answer is only advice, so errors are ignored.
 func (o *Reader) reach(ctx context.Context) (r reach) {
@@ -56,7 +56,7 @@ func (o *Reader) reach(ctx context.Context) (r reach) {
 			dir = filepath.Dir(dir)
 		}
 		files, err := os.ReadDir(dir)
-		r.away = r.away || err != nil || len(files) == 0 || !localServer.MatchString(o.Location.Address)
+		r.away = r.away || err != nil || len(files) == 0 || !localAddress.MatchString(o.Location.Address)
 	}
 	return r
 }

@@ -98,7 +98,7 @@ func (o *Reader) openReader(ctx context.Context, from part, second bool) (past.R
 	}
 	src, err := o.flags.Access.Open(ctx, o.cmd, at, second)
 	if errors.Is(err, kine.ErrRunning) {
-		err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, defaultServer)
+		err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, cli.DefaultServer)
 	}
 	if err != nil {
 		return nil, err

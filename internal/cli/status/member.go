@@ -69,7 +69,7 @@ func newMember(environ []string) *cobra.Command {
 func newList(environ []string) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the members, and whether each answers", Args: cli.NoArgs}
 	f := addFlags(cmd, reportTimeout)
-	f.addOutput(cmd)
+	cli.AddOutput(cmd, &f.output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		p, err := f.prober(cmd.Context(), cmd, environ)
 		if err != nil {
@@ -108,6 +108,14 @@ func checkNoProxy(r *health.Report) error {
 
 func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
 	f, leave := addFlags(cmd, removalTimeout), cmd.Name() == "leave"
+	dryRun := cmd.Flags().Bool("dry-run", false, "find the member and check that a majority would remain, but change nothing")
+	cmd.ValidArgsFunction = cli.Completer(func(ctx context.Context, args []string, _ string) []string {
+		p, err := f.prober(ctx, cmd, environ)
+		if err != nil || len(args) > 0 {
+			return nil
+		}
+		return memberNames(ctx, p.Config)
+	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 1 || len(args) == 0 && !leave || slices.Contains(args, "") {
 			return config.Usagef("name one member: keelson member list shows them")
@@ -127,9 +135,25 @@ func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
 		if leave && len(args) == 0 && isShared(ctx, net.DefaultResolver.LookupNetIP, f.Endpoints[0]) {
 			return config.Usagef("the host in --endpoints has several addresses, so any node may answer: use the address of the node that is to leave, or keelson member remove")
 		}
-		return (&removal{cmd: cmd, prober: p, name: strings.Join(args, ""), leave: leave, defaulted: !cmd.Flags().Changed("endpoints")}).run(ctx)
+		m := removal{cmd: cmd, prober: p, name: strings.Join(args, ""), leave: leave, dryRun: *dryRun, defaulted: !cmd.Flags().Changed("endpoints")}
+		return m.run(ctx)
 	}
 	return cmd
+}
+
+// memberNames does not use a report, which would wait for the very member that is to be removed.
+func memberNames(ctx context.Context, c remote.Config) (names []string) {
+	c.DialTimeout = cli.CompletionTimeout
+	client, err := remote.Dial(ctx, c)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = client.Close() }()
+	list, _ := pb.NewClusterClient(client.ActiveConnection()).MemberList(ctx, new(pb.MemberListRequest)) // nil has no members
+	for _, m := range list.GetMembers() {
+		names = append(names, cmp.Or(m.Name, strconv.FormatUint(m.ID, 16)))
+	}
+	return names
 }
 
 // isShared reports whether endpoint's host has several addresses of one family. A single machine often has one of each.
@@ -156,6 +180,7 @@ type removal struct {
 	prober *probe.Prober
 	name   string // as typed; empty for the node at the endpoint
 	leave  bool
+	dryRun bool
 
 	defaulted bool // the user has named no endpoint
 
@@ -260,9 +285,16 @@ func (m *removal) try(ctx context.Context) error {
 		if err := keepsMajority(r, m.target.ID); err != nil {
 			return err
 		}
+		if m.dryRun {
+			cli.Printf(m.cmd, "would remove %s (%s) from the cluster; nothing was changed", printable.Line(m.target.Label()), m.target.ID)
+			return nil
+		}
 		if err := m.send(ctx, via.Endpoint); err != nil {
 			return err
 		}
+	}
+	if m.dryRun {
+		return fmt.Errorf("%s has left the cluster meanwhile", printable.Line(m.target.Label()))
 	}
 	cli.Printf(m.cmd, "removed %s (%s) from the cluster", printable.Line(cmp.Or(m.target.Name, m.target.ID)), m.target.ID)
 	return nil

@@ -84,6 +84,7 @@ func TestStatusOfCluster(t *testing.T) {
 
 	c.kill("c")
 	clitest.Settles(t, clitest.ExitFailed, status, "keelson member remove c")
+	clitest.Settles(t, clitest.ExitOK, "member remove c --dry-run -y"+c.at("a"), "would remove c")
 	clitest.Settles(t, clitest.ExitUsage, "member remove C"+c.at("a"), `did you mean "c"`)
 	clitest.Settles(t, clitest.ExitUsage, "member remove "+c.dir+"/pc/"+c.at("a"), `did you mean "c"`)
 	clitest.Settles(t, clitest.ExitUsage, "member remove "+c.endpoint("same")+c.at("a"), "is a client URL")

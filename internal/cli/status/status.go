@@ -3,11 +3,9 @@ package status
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 const statusHelp = `Status reports the health of each node or instance, how many more failures can be tolerated,
@@ -28,10 +25,7 @@ step. One endpoint is enough, and no quorum is needed.
 The exit code is 0 if all is well, 1 if there is a problem, and 4 if no problem was found but
 not everything could be checked.`
 
-const (
-	defaultEndpoint = "http://127.0.0.1:2379"
-	reportTimeout   = 2 * time.Second
-)
+const reportTimeout = 2 * time.Second
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
@@ -41,22 +35,16 @@ func Commands(environ []string) []*cobra.Command {
 // flags are those of all commands of this package.
 type flags struct {
 	cli.ServerFlags
-	endpoints []string
-	timeout   time.Duration
-	output    string
+	timeout time.Duration
+	output  string
 }
 
 func addFlags(cmd *cobra.Command, timeout time.Duration) *flags {
 	f := &flags{}
-	f.Add(cmd.Flags())
-	cmd.Flags().StringSliceVar(&f.endpoints, "endpoints", nil, "client `URLs` of servers; by default "+defaultEndpoint+", or the packaged service's socket")
+	f.AddWithEndpoints(cmd.Flags())
 	cmd.Flags().DurationVar(&f.timeout, "timeout", timeout, "maximum `time` for the command")
 	_ = cmd.Flags().MarkHidden("dial-timeout") // accepted as etcdctl's; --timeout covers it
 	return f
-}
-
-func (f *flags) addOutput(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&f.output, "output", "o", "text", "`format`: text or json")
 }
 
 // prober checks the flags, and returns a Prober for them.
@@ -65,28 +53,16 @@ func (f *flags) prober(ctx context.Context, cmd *cobra.Command, environ []string
 		return nil, err
 	}
 	began := time.Now()
-	switch {
-	case f.output != "" && f.output != "text" && f.output != "json":
-		return nil, config.Usagef("--output: %q is not a format: use text or json", f.output)
-	case f.timeout <= 0:
+	if f.timeout <= 0 {
 		return nil, config.Usagef("--timeout must be positive, such as 10s")
-	case len(f.endpoints) == 0 && cmd.Flags().Changed("endpoints"):
-		return nil, config.Usagef("--endpoints is empty: name a server's client URL")
-	case len(f.endpoints) == 0:
-		if cli.LookupEnviron(environ, cli.EtcdctlPrefix+"DISCOVERY_SRV") != "" {
-			cli.Warnf(cmd, "ETCDCTL_DISCOVERY_SRV is ignored, so this command uses the local server: to use another, set --endpoints")
-		}
-		choosing, cancel := context.WithTimeout(ctx, f.timeout/3)
-		defer cancel()
-		f.endpoints = []string{cli.NearestServer(choosing, f.Config, defaultEndpoint, cli.PackagedServer)}
 	}
-	for _, endpoint := range f.endpoints {
-		if endpoint = strings.TrimSpace(endpoint); endpoint == "" {
-			return nil, config.Usagef("--endpoints has an empty URL")
-		} else if strings.HasPrefix(endpoint, "/") {
-			endpoint = "unix://" + endpoint
-		}
-		f.Endpoints = append(f.Endpoints, cli.ServerLocation(endpoint).Address)
+	if !cmd.Flags().Changed("endpoints") && cli.LookupEnviron(environ, cli.EtcdctlPrefix+"DISCOVERY_SRV") != "" {
+		cli.Warnf(cmd, "ETCDCTL_DISCOVERY_SRV is ignored, so this command uses the local server: to use another, set --endpoints")
+	}
+	choosing, cancel := context.WithTimeout(ctx, f.timeout/3)
+	defer cancel()
+	if err := f.FindEndpoints(choosing, cmd, cli.DefaultServer); err != nil {
+		return nil, err
 	}
 	if _, err := f.TLS(); err != nil {
 		return nil, config.Usagef("%s", err)
@@ -101,11 +77,7 @@ func (f *flags) prober(ctx context.Context, cmd *cobra.Command, environ []string
 // print writes value as JSON, or text.
 func (f *flags) print(cmd *cobra.Command, value any, text string) error {
 	if f.output == "json" {
-		data, err := json.MarshalIndent(value, "", "  ")
-		if err != nil {
-			return err
-		}
-		text = printable.Lines(string(data)) + "\n"
+		return cli.PrintJSON(cmd, value)
 	}
 	_, err := io.WriteString(cmd.OutOrStdout(), text)
 	return err
@@ -122,14 +94,14 @@ func newStatus(environ []string) *cobra.Command {
 		Args:    cli.NoArgs,
 	}
 	f := addFlags(cmd, reportTimeout)
-	f.addOutput(cmd)
+	cli.AddOutput(cmd, &f.output)
 	acknowledge := cmd.Flags().Bool("acknowledge", false, "accept an automatic restore, a rollback or a shared backup location, so that it is no longer reported, and disarm an alarm NOSPACE that does not clear by itself")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		p, err := f.prober(cmd.Context(), cmd, environ)
 		if err != nil {
 			return err
 		}
-		packaged := slices.Contains(f.endpoints, cli.PackagedServer) || slices.Contains(f.endpoints, defaultEndpoint)
+		packaged := slices.Contains(f.Endpoints, cli.PackagedServer) || slices.Contains(f.Endpoints, cli.DefaultServer)
 		ctx := cmd.Context()
 		if *acknowledge {
 			ctx = health.Acknowledging(ctx)

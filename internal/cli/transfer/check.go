@@ -13,11 +13,9 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/source"
 	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
 	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -42,7 +40,7 @@ data, and 2 if the command line is wrong. With --objects it is 4 if no damage wa
 but some objects could not be checked, or there were none.`
 
 const checkExamples = `  keelson check --data-dir=/var/lib/keelson
-  keelson check --data-dir=/var/lib/keelson -w json
+  keelson check --data-dir=/var/lib/keelson -o json
   KEELSON_DATASTORE=postgres://keelson@db/keelson keelson check
   keelson check --objects`
 
@@ -59,13 +57,14 @@ func newCheck(environ []string) *cobra.Command {
 		Args:    cli.NoArgs,
 	}
 	data := cli.AddDataFlags(cmd)
-	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple or json")
+	cli.AddOutput(cmd, &format, "simple")
+	cli.AddWriteOut(cmd)
 	objects := cmd.Flags().Bool("objects", false, "look only for Kubernetes objects that cannot be decoded")
 	sources := source.AddFlags(cmd, environ)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		write, ok := checkFormats[format]
-		if !ok {
-			return config.Usagef("--write-out %s: use simple or json", format)
+		write := printCheck
+		if format == "json" {
+			write = printCheckJSON
 		}
 		report := func(at cli.Location, r kubecheck.Report) error {
 			if err := write(cmd.OutOrStdout(), at, r); err != nil {
@@ -82,11 +81,7 @@ func newCheck(environ []string) *cobra.Command {
 		if len(sources.From) > 0 {
 			return config.Usagef("--from works only with --objects; use --data-dir, --datastore or --config-file")
 		}
-		environ := environ
-		if !data.Changed() && layout.Lacks(".", embed.DefaultName+".keelson") {
-			environ, _ = (&serverSettings{DataFlags: data}).adoptService(environ) // Location reports unusable settings
-		}
-		at, err := data.Location(cmd, environ)
+		at, err := data.ExistingLocation(cmd, environ)
 		if err != nil {
 			return err
 		}
@@ -152,13 +147,10 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	}
 }
 
-var checkFormats = map[string]func(io.Writer, cli.Location, kubecheck.Report) error{
-	"simple": printCheck,
-	"json": func(w io.Writer, _ cli.Location, r kubecheck.Report) error {
-		encoder := json.NewEncoder(w)
-		encoder.SetEscapeHTML(false)
-		return encoder.Encode(r)
-	},
+func printCheckJSON(w io.Writer, _ cli.Location, r kubecheck.Report) error {
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	return encoder.Encode(r)
 }
 
 func printCheck(w io.Writer, at cli.Location, r kubecheck.Report) error {

@@ -13,7 +13,7 @@ import (
 
 const repairHelp = `Repair recovers the intact data in the data directory of a single server after damage to
 SQLite's write-ahead log, the journal or single records, or the loss of one of these
-files. Stop the server first.
+files. Stop the server first. Without flags, it repairs the installed service.
 
 Repair builds a new database, verifies it as check does, and only then installs it. The
 original files stay in a subdirectory. It needs free space of twice the data size.
@@ -27,8 +27,11 @@ Damage that needs another fix, such as a damaged segment of the history, is list
 sound or was repaired, 1 if it cannot be repaired, and 2 if the command line is wrong.`
 
 const repairExamples = `  # See what a repair would lose, and then do it
-  keelson repair --data-dir=/var/lib/keelson --dry-run
-  keelson repair --data-dir=/var/lib/keelson`
+  keelson repair --dry-run
+  keelson repair
+
+  # Another data directory
+  keelson repair --data-dir=/var/lib/keelson-b`
 
 func newRepair(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
@@ -45,7 +48,7 @@ func newRepair(environ []string) *cobra.Command {
 		if *bump > math.MaxInt64 {
 			return config.Usagef("--bump-revision %d is too large", *bump)
 		}
-		at, err := data.Location(cmd, environ)
+		at, err := data.ExistingLocation(cmd, environ)
 		if err != nil {
 			return err
 		}

@@ -33,6 +33,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 		if cmd.Flags().Lookup(f.Name) == nil {
 			f.Hidden = f.Name != cli.IdentityFlag && f.Name != "continuous-backup" && f.Name != "snapshot-dir"
 			cmd.Flags().AddFlag(f)
+			cli.SourceFlags.Add(s.Flags, f.Name)
 		}
 	})
 	return s

@@ -3,7 +3,6 @@ package transfer
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -32,16 +31,14 @@ type fleetView struct {
 func (v *fleetView) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVarP(&v.recursive, "recursive", "r", false, "print one line for each site below LOCATION")
-	f.StringVarP(&v.output, "output", "o", "text", "`format` of --recursive: text or json")
+	cli.AddOutput(cmd, &v.output)
 	f.StringVar(&v.maxAge, "max-age", "", "with --recursive, the `age` from which a site's newest state is overdue, such as 6h or 8d (default: by its settings)")
 }
 
 func (v *fleetView) check(cmd *cobra.Command, args []string) (err error) {
 	switch {
-	case v.output != "text" && v.output != "json":
-		return config.Usagef("--output: %q is not a format: use text or json", v.output)
-	case !v.recursive && (v.output != "text" || cmd.Flags().Changed("max-age")):
-		return config.Usagef("--output and --max-age need --recursive")
+	case !v.recursive && cmd.Flags().Changed("max-age"):
+		return config.Usagef("--max-age needs --recursive")
 	case v.recursive && len(args) == 0:
 		return config.Usagef("--recursive needs a location, such as s3://backups")
 	case !cmd.Flags().Changed("max-age"):
@@ -76,9 +73,7 @@ func (v *fleetView) run(ctx context.Context, cmd *cobra.Command, location string
 		err = errors.Join(err, fmt.Errorf("%d of %s overdue or unreadable", failing, english.Plural(len(sites), "site", "")))
 	}
 	if v.output == "json" {
-		out := json.NewEncoder(cmd.OutOrStdout())
-		out.SetIndent("", "  ")
-		return errors.Join(err, out.Encode(sites))
+		return errors.Join(err, cli.PrintJSON(cmd, sites))
 	}
 	_, writeErr := io.WriteString(cmd.OutOrStdout(), health.Table(rows))
 	return errors.Join(err, writeErr)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,16 +48,32 @@ func newList(environ []string) *cobra.Command {
 		case c.empty():
 			return cmp.Or(err, c.errEmpty())
 		}
-		return errors.Join(err, c.print(ctx, cmd))
+		rows, listErr := c.rows(ctx)
+		if sites.output == "json" {
+			return errors.Join(err, listErr, cli.PrintJSON(cmd, rows))
+		}
+		return errors.Join(err, listErr, printBackups(cmd, rows))
 	})
 	return cmd
 }
 
-func (c catalog) print(ctx context.Context, cmd *cobra.Command) (err error) {
-	table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "KIND\tTIME\tREVISION\tSOURCE\tORIGIN")
+// backupRow is a snapshot, or a timeline of a continuous backup with its newest state.
+type backupRow struct {
+	Kind     string    `json:"kind"`
+	Time     time.Time `json:"time"`
+	Revision int64     `json:"revision"`
+	Source   string    `json:"source"`
+	Origin   string    `json:"origin"`
+
+	Timeline       int64     `json:"timeline,omitempty"`
+	OldestTime     time.Time `json:"oldestTime,omitzero"`
+	OldestRevision int64     `json:"oldestRevision,omitempty"`
+}
+
+func (c catalog) rows(ctx context.Context) (rows []backupRow, err error) {
+	rows = []backupRow{}
 	for _, s := range c.Inventory.Snapshots {
-		fmt.Fprintf(table, "snapshot\t%s\t%d\t%s\t%s\n", moment(s.Time), s.Revision, c.files[s], c.Of(s.ID).Origin())
+		rows = append(rows, backupRow{Kind: "snapshot", Time: s.Time, Revision: s.Revision, Source: c.files[s], Origin: c.Of(s.ID).Origin()})
 	}
 	var timelines []continuous.Timeline
 	if c.log != nil {
@@ -67,9 +84,25 @@ func (c catalog) print(ctx context.Context, cmd *cobra.Command) (err error) {
 			err = errors.Join(err, fmt.Errorf("timeline %d: %s", t.Number, t.Problem))
 		}
 		if t.Restorable() {
-			fmt.Fprintf(table, "continuous\t%s to %s\t%d to %d\t%s --timeline=%d\t%s\n",
-				moment(t.Oldest.Time), moment(t.Newest.Time), t.Oldest.Revision, t.Newest.Revision, c.logAt, t.Number, c.Of(t.Series()).Origin())
+			rows = append(rows, backupRow{
+				Kind: "continuous", Time: t.Newest.Time, Revision: t.Newest.Revision, Source: c.logAt, Origin: c.Of(t.Series()).Origin(),
+				Timeline: t.Number, OldestTime: t.Oldest.Time, OldestRevision: t.Oldest.Revision,
+			})
 		}
 	}
-	return errors.Join(err, table.Flush())
+	return rows, err
+}
+
+func printBackups(cmd *cobra.Command, rows []backupRow) error {
+	table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "KIND\tTIME\tREVISION\tSOURCE\tORIGIN")
+	for _, r := range rows {
+		if r.Timeline == 0 {
+			fmt.Fprintf(table, "%s\t%s\t%d\t%s\t%s\n", r.Kind, moment(r.Time), r.Revision, r.Source, r.Origin)
+		} else {
+			fmt.Fprintf(table, "%s\t%s to %s\t%d to %d\t%s --timeline=%d\t%s\n",
+				r.Kind, moment(r.OldestTime), moment(r.Time), r.OldestRevision, r.Revision, r.Source, r.Timeline, r.Origin)
+		}
+	}
+	return table.Flush()
 }

@@ -47,18 +47,16 @@ func newSave(environ []string) *cobra.Command {
 			if !s.offline {
 				return s.fromServer(ctx, cmd, environ, args[0])
 			}
-			from, err := s.data.Location(cmd, environ)
+			from, err := s.data.ExistingLocation(cmd, environ)
 			if err != nil {
 				return err
 			}
 			return s.fromData(ctx, cmd, from, args[0])
 		},
 	}
-	cmd.Flags().SortFlags = false
-	cmd.Flags().StringSliceVar(&s.server.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "the `server`: http://host:port, https://…, unix:///path")
-	s.server.Add(cmd.Flags())
+	s.server.AddWithEndpoints(cmd.Flags())
 	s.data = cli.AddDataFlags(cmd)
-	cmd.Flags().BoolVar(&s.offline, "offline", false, "read the data without a server, from the location set by the server's environment variables")
+	cmd.Flags().BoolVar(&s.offline, "offline", false, "read the data without a server: that of the installed service, or the location set by the server's environment variables")
 	cmd.Flags().BoolVar(&s.force, "force", false, "replace an existing file")
 	return cmd
 }
@@ -68,13 +66,12 @@ func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, enviro
 	if err := s.server.Complete(cmd.Flags(), environ); err != nil {
 		return err
 	}
-	if !cmd.Flags().Changed("endpoints") {
-		s.server.Endpoints = []string{cli.NearestServer(ctx, s.server.Config, s.server.Endpoints[0], cli.PackagedServer)}
+	if err := s.server.FindEndpoints(ctx, cmd, cli.DefaultAddress); err != nil {
+		return err
 	}
 	if len(s.server.Endpoints) != 1 {
 		return config.Usagef("--endpoints: name only one server: a snapshot comes from a single one")
 	}
-	s.server.Endpoints[0] = cli.ServerLocation(s.server.Endpoints[0]).Address
 	began := time.Now()
 	version := ""
 	size, err := savefile.Write(file, s.force, func(part *os.File) error {

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
@@ -44,13 +44,10 @@ func newStatus(environ []string) *cobra.Command {
 		Args:    oneFile,
 		PreRunE: expandFile(environ),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if !cmd.Flags().Changed("write-out") && cli.IsTerminal(cmd.OutOrStdout()) {
+			if format == "" && cli.IsTerminal(cmd.OutOrStdout()) {
 				format = "table"
 			}
-			write, ok := statusFormats[format]
-			if !ok {
-				return config.Usagef("--write-out %s: use simple, fields, json or table", format)
-			}
+			write := statusFormats[cmp.Or(format, "simple")]
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
 			defer func() {
@@ -75,7 +72,8 @@ func newStatus(environ []string) *cobra.Command {
 			return write(cmd.OutOrStdout(), s)
 		},
 	}
-	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "`format`: simple, fields, json or table; a terminal gets the table")
+	cli.AddOutput(cmd, &format, "simple", "fields", "table")
+	cli.AddWriteOut(cmd)
 	cmd.Flags().String(cli.IdentityFlag, "", "`file` with the age private key of an encrypted snapshot")
 	return cmd
 }

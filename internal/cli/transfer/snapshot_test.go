@@ -97,7 +97,7 @@ func TestSnapshotRefused(t *testing.T) {
 		{[]string{"save", filepath.Join(absent, "x"), "--data-dir", dir}, "the directory " + absent + " does not exist: create it first", clitest.ExitFailed},
 		{[]string{"save", "-", "--data-dir", dir}, "cannot go to stdout", clitest.ExitFailed},
 		{[]string{"status", text}, "it is text", clitest.ExitFailed},
-		{[]string{"status", file, "-w", "xml"}, "--write-out xml: use simple", clitest.ExitUsage},
+		{[]string{"status", file, "-w", "xml"}, "use text, json, simple", clitest.ExitUsage},
 		{[]string{"status", absent}, "no such file", clitest.ExitFailed},
 		{[]string{"restore", text, "--data-dir", absent}, "it is text", clitest.ExitFailed},
 		{[]string{"restore", file, "--data-dir", dir}, "has data already: nothing was changed; --force replaces it", clitest.ExitFailed},

@@ -44,6 +44,8 @@ type tenantCommand struct {
 	server tenant.Server
 	args   []string
 	force  bool
+	dryRun bool
+	format string
 }
 
 func newTenant(environ []string) *cobra.Command {
@@ -67,7 +69,9 @@ func newTenant(environ []string) *cobra.Command {
 	create := add("create NAME", "Create a tenant with its user, role and prefix, or change its quota", "take over existing keys under the prefix", (*tenantCommand).create).cmd.Flags()
 	create.String("prefix", "", "the tenant's key `prefix`, as in kube-apiserver's --etcd-prefix (default /NAME/)")
 	create.Int64("quota-bytes", 0, "`bytes` that the tenant may store, history included; 0 means the server's --quota-user-bytes")
-	add("list", "List the tenants", "", (*tenantCommand).list)
+	list := add("list", "List the tenants", "", (*tenantCommand).list)
+	list.cmd.Aliases = []string{"ls"}
+	cli.AddOutput(list.cmd, &list.format)
 	add("backup NAME FILE", "Save a tenant's keys, leases and settings as a snapshot", "replace an existing file", (*tenantCommand).backup)
 	restore := add("restore NAME FILE", "Restore a tenant from its backup, or from a snapshot of a whole server", "replace the tenant's keys", (*tenantCommand).restore).cmd.Flags()
 	restore.Int64("bump-revision", bump.Restore, "raise the revision to that of the backup plus this `number`, and at least to the Unix time in milliseconds, so that clients list again; automatic if the tenant is disabled or has no keys here, or the backup is ahead of the server")
@@ -76,16 +80,21 @@ func newTenant(environ []string) *cobra.Command {
 	move.cmd.Flags().String("to", "", "`URL` of the destination server")
 	move.access.AddSecond(move.cmd.Flags())
 	add("resume NAME", "Abandon an interrupted move or restore, or enable a disabled tenant", "even if the data is partly restored, or in use on another server", (*tenantCommand).resume)
-	add("delete NAME", "Delete a tenant with its keys, users and role", "delete a tenant that has keys", (*tenantCommand).remove)
+	remove := add("delete NAME", "Delete a tenant with its keys, users and role", "delete a tenant that has keys", (*tenantCommand).remove)
+	remove.cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "check the deletion and count the keys, but change nothing")
 	return cmd
 }
 
 func newTenantCommand(environ []string, use, short, force string, run func(*tenantCommand, context.Context) error) *tenantCommand {
 	c := &tenantCommand{cmd: &cobra.Command{Use: use, Short: short}}
 	f := c.cmd.Flags()
-	f.SortFlags = false
-	endpoints := f.String("endpoints", "127.0.0.1:2379", "the `server`: http://host:port, https://…, unix:///path")
-	c.access.Add(f)
+	c.access.AddWithEndpoints(f)
+	c.cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveDefault // a file
+		}
+		return cli.Completer(func(ctx context.Context, _ []string, _ string) []string { return c.names(ctx, environ) })(cmd, args, typed)
+	}
 	if force != "" {
 		f.BoolVar(&c.force, "force", false, force)
 	}
@@ -93,25 +102,43 @@ func newTenantCommand(environ []string, use, short, force string, run func(*tena
 		if c.args = args; len(args) != strings.Count(use, " ") || len(args) > 0 && args[len(args)-1] == "" {
 			return config.Usagef("usage: %s", cmd.UseLine())
 		}
-		if err := c.access.Complete(f, environ); err != nil {
-			return err
-		}
 		ctx, stop := cli.Interruptible(cmd)
 		defer stop()
-		if !f.Changed("endpoints") {
-			*endpoints = cli.NearestServer(ctx, c.access.ClientConfig(false), *endpoints, cli.PackagedServer)
-		}
-		client, err := c.access.Dial(ctx, cli.ServerLocation(*endpoints), false)
+		err := c.connect(ctx, environ)
 		if err != nil {
 			return err
 		}
-		c.server = tenant.Server{Client: client}
 		if err = run(c, ctx); err != nil && ctx.Err() != nil {
 			err = errors.New("interrupted: run the command again to complete it")
 		}
-		return errors.Join(err, client.Close())
+		return errors.Join(err, c.server.Close())
 	}
 	return c
+}
+
+func (c *tenantCommand) connect(ctx context.Context, environ []string) (err error) {
+	if err := c.access.Complete(c.cmd.Flags(), environ); err != nil {
+		return err
+	}
+	if err := c.access.FindEndpoints(ctx, c.cmd, cli.DefaultAddress); err != nil {
+		return err
+	}
+	c.server.Client, err = c.access.Dial(ctx, cli.ServerLocation(strings.Join(c.access.Endpoints, ",")), false)
+	return err
+}
+
+// names returns the tenants for a completion.
+func (c *tenantCommand) names(ctx context.Context, environ []string) (names []string) {
+	c.access.DialTimeout = cli.CompletionTimeout
+	if !strings.Contains(c.cmd.Use, "NAME") || c.connect(ctx, environ) != nil {
+		return nil
+	}
+	defer func() { _ = c.server.Close() }()
+	all, _, _ := c.server.List(ctx) // without them, there is nothing to offer
+	for _, t := range all {
+		names = append(names, t.Name)
+	}
+	return names
 }
 
 // orForce adds advice to tenant.ErrHasKeys.
@@ -188,7 +215,9 @@ func (c *tenantCommand) list(ctx context.Context) error {
 		cli.Warnf(c.cmd, "the role %s is not listed, and cannot be backed up or moved, because it has permissions other than its prefix: "+
 			"revoke them, and grant them through a separate role", printable.Lines(name))
 	}
-	w := tabwriter.NewWriter(c.cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+	rows := []map[string]any{}
+	var table strings.Builder
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NAME\tPREFIX\tKEYS\tQUOTA\tSTATE")
 	for _, t := range all {
 		keys, err := c.server.Keys(ctx, t)
@@ -196,8 +225,14 @@ func (c *tenantCommand) list(ctx context.Context) error {
 			return err
 		}
 		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", printable.Lines(t.Name), printable.Lines(t.Prefix), keys, quotaText(t), t.State())
+		rows = append(rows, map[string]any{"name": t.Name, "prefix": t.Prefix, "keys": keys, "quotaBytes": t.Quota, "state": t.State()})
 	}
-	return w.Flush()
+	if c.format == "json" {
+		return cli.PrintJSON(c.cmd, rows)
+	}
+	err = w.Flush()
+	fmt.Fprint(c.cmd.OutOrStdout(), &table)
+	return err
 }
 
 func (c *tenantCommand) backup(ctx context.Context) error {
@@ -310,11 +345,17 @@ func (c *tenantCommand) resume(ctx context.Context) error {
 
 func (c *tenantCommand) remove(ctx context.Context) error {
 	c.warnOfOtherRoles(ctx, c.server) // afterwards, the prefix is unknown
-	switch keys, err := c.server.Remove(ctx, c.args[0], c.force); {
+	remove := c.server.Remove
+	if c.dryRun {
+		remove = c.server.CheckRemove
+	}
+	switch keys, err := remove(ctx, c.args[0], c.force); {
 	case errors.Is(err, tenant.ErrNotFound):
 		cli.Printf(c.cmd, "there is no tenant %s at %s: nothing was deleted", c.args[0], c.server)
 	case err != nil:
 		return orForce(err, "--force deletes them, so save them first with keelson tenant backup")
+	case c.dryRun:
+		cli.Printf(c.cmd, "would delete tenant %s and its %d keys; nothing was changed", c.args[0], keys)
 	default:
 		cli.Printf(c.cmd, "deleted tenant %s and its %d keys", c.args[0], keys)
 		cli.Warnf(c.cmd, "the certificates of its users are still valid, and would give access to a new tenant with the same user names: do not reuse those names")

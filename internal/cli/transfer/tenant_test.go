@@ -82,6 +82,7 @@ func TestTenantWarnings(t *testing.T) {
 	testaid.Must(t, err)
 	testaid.Must(t, os.WriteFile(file+".cut", whole[:len(whole)-sha256.Size], 0o600))
 	r.run("tenant restore shop $FILE.cut $ROOT") // it has no --skip-hash-check
+	r.run("tenant delete shop --dry-run -y $ROOT", "tenant delete shop --dry-run --force $ROOT", "tenant ls -o json $ROOT")
 	r.run("tenant delete shop $ROOT", "tenant delete shop --force $ROOT", "tenant restore shop $FILE $ROOT")
 	restored, err := root.Get(ctx, "/shop/k")
 	testaid.Must(t, err)

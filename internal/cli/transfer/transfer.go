@@ -66,6 +66,7 @@ type copyFlags struct {
 func addCopyFlags(cmd *cobra.Command, force string) *copyFlags {
 	b := &copyFlags{}
 	cmd.Flags().StringVar(&b.from, "from", "", "the `source` to read from, or KEELSON_FROM")
+	cli.AddAlias(cmd.Flags(), "endpoints", "from")
 	cmd.Flags().StringVar(&b.to, "to", "", "the `destination` to write to, or KEELSON_TO")
 	cmd.Flags().BoolVar(&b.dryRun, "dry-run", false, "read and check everything, print the totals, and write nothing; --to is also checked if given, and the exit code is 1 if it would be refused; a database's privileges and missing tables are not checked")
 	cmd.Flags().BoolVar(&b.force, "force", false, force)
@@ -110,6 +111,9 @@ func flagLocation(cmd *cobra.Command, flag, text string, environ []string) (cli.
 		text = cli.LookupEnviron(environ, variable)
 	default:
 		return cli.Location{}, config.Usagef("--%s is missing: specify a location; %s --help lists the supported types", flag, cmd.CommandPath())
+	}
+	if flag == "from" {
+		return cli.ParseSource(text)
 	}
 	return cli.ParseLocation(text)
 }

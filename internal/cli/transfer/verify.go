@@ -29,6 +29,7 @@ func newVerify(environ []string) *cobra.Command {
 	var (
 		values bool
 		show   int
+		format string
 	)
 	cmd := &cobra.Command{
 		Use:     "verify PLACE PLACE",
@@ -45,6 +46,7 @@ func newVerify(environ []string) *cobra.Command {
 	access := cli.AddAccessFlags(cmd, true)
 	cmd.Flags().BoolVar(&values, "values", false, "compare only keys, values and leases: a server that was written to key by key has different revisions")
 	cmd.Flags().IntVar(&show, "show", 10, "how many differences to print")
+	cli.AddOutput(cmd, &format)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, stop := cli.Interruptible(cmd)
 		defer stop()
@@ -52,20 +54,27 @@ func newVerify(environ []string) *cobra.Command {
 		if err != nil {
 			return &cli.CompareError{Err: err}
 		}
-		n := 0
+		n, shown := 0, []string{}
 		compareContents(both[0], both[1], !values, func(text string) {
 			if n++; n <= show {
-				cli.Printf(cmd, "%s", text)
+				shown = append(shown, text)
 			}
 		})
-		if n > show {
+		if n > 0 {
+			err = fmt.Errorf("%w: %d differences: the first is %s; the second is %s", cli.ErrDifferent, n, both[0], both[1])
+		}
+		if format == "json" {
+			return errors.Join(err, cli.PrintJSON(cmd, map[string]any{"count": n, "differences": shown}))
+		}
+		for _, text := range shown {
+			cli.Printf(cmd, "%s", text)
+		}
+		if n == 0 {
+			cli.Printf(cmd, "the same: %s", both[1])
+		} else if n > show {
 			cli.Printf(cmd, "… and %d more", n-show)
 		}
-		if n > 0 {
-			return fmt.Errorf("%w: %d differences: the first is %s; the second is %s", cli.ErrDifferent, n, both[0], both[1])
-		}
-		cli.Printf(cmd, "the same: %s", both[1])
-		return nil
+		return err
 	}
 	return cmd
 }
@@ -78,7 +87,7 @@ func readBoth(ctx context.Context, cmd *cobra.Command, access *cli.AccessFlags, 
 	places, both := make([]cli.Location, len(args)), make([]*contents, len(args))
 	for i, text := range args {
 		cli.WarnIfPassword(cmd, text, "PGPASSWORD")
-		p, err := cli.ParseLocation(text)
+		p, err := cli.ParseSource(text)
 		if err != nil {
 			return nil, err
 		}

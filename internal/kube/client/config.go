@@ -16,6 +16,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
 )
 
 // kubeconfig is one file, or several merged ones.
@@ -139,15 +141,20 @@ func load(o Options) (*kubeconfig, error) {
 		add(&merged.Contexts, one.Contexts)
 		merged.Current, found = cmp.Or(merged.Current, one.Current), true
 	}
-	// A mistyped file name must not select the pod's own cluster.
-	if !found && o.Kubeconfig+getenv(o.Environ, "KUBECONFIG") == "" && getenv(o.Environ, "KUBERNETES_SERVICE_HOST") != "" {
+	missing := fmt.Errorf("no kubeconfig at %s; use --kubeconfig or KUBECONFIG", cmp.Or(strings.Join(files, ", "), "~/.kube/config"))
+	switch {
+	case found:
+		return &merged, nil
+	case o.Kubeconfig+getenv(o.Environ, "KUBECONFIG") != "": // a mistyped file name must not select another cluster
+		return nil, missing
+	case getenv(o.Environ, "KUBERNETES_SERVICE_HOST") != "":
 		return inCluster(o.Environ), nil
 	}
-	if !found {
-		return nil, fmt.Errorf("no kubeconfig at %s; use --kubeconfig or KUBECONFIG", cmp.Or(strings.Join(files, ", "), "~/.kube/config"))
-	}
-	return &merged, nil
+	return nil, advice.Tag(missing, ErrNoDefault)
 }
+
+// ErrNoDefault means that the user has named no kubeconfig, and has none in the default location.
+const ErrNoDefault advice.Code = "no-default-kubeconfig"
 
 // serviceAccountDir has the credentials of a pod. Tests change it.
 var serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // Diff compares two states, of one store or of two.
@@ -76,20 +74,30 @@ func (m *Diff) Differing(ctx context.Context, what Targets) (map[string]bool, er
 	return differing, err
 }
 
-// Print prints the differences in the order of keys, and returns how many keys have one.
-// An object that was only encrypted again has none.
-func (m *Diff) Print(ctx context.Context, w io.Writer, s past.Selection, differing map[string]bool) (n int, err error) {
+// Difference says how the two sides of a key differ.
+type Difference struct {
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+	Change    string `json:"change"`
+	Diff      string `json:"diff,omitempty"` // empty in a summary
+
+	title string
+}
+
+// String returns whole lines.
+func (d Difference) String() string { return cmp.Or(d.Diff, d.Change+"   "+d.title+"\n") }
+
+// Each calls fn with the differences in the order of keys. An object that was only encrypted again has none.
+func (m *Diff) Each(ctx context.Context, s past.Selection, differing map[string]bool, fn func(Difference) error) error {
 	match := s.Match
 	s.Match = func(key []byte) bool { return differing[string(key)] && (match == nil || match(key)) }
 	first := make(map[string]*Entry)
 	show := func(a, b *Entry) error {
-		text, err := m.describe(a, b)
-		if text == "" || err != nil {
+		d, err := m.describe(a, b)
+		if d.Change == "" || err != nil {
 			return err
 		}
-		n++
-		_, err = io.WriteString(w, printable.Lines(text))
-		return err
+		return fn(d)
 	}
 	if err := m.First.Live(ctx, s, m.Revision[0], func(v *past.Version) error {
 		e := m.First.ParseKey(v)
@@ -97,7 +105,7 @@ func (m *Diff) Print(ctx context.Context, w io.Writer, s past.Selection, differi
 		first[string(v.Key)] = e
 		return nil
 	}); err != nil {
-		return n, err
+		return err
 	}
 	if err := m.Second.Live(ctx, s, m.Revision[1], func(v *past.Version) error {
 		key := string(v.Key)
@@ -105,43 +113,44 @@ func (m *Diff) Print(ctx context.Context, w io.Writer, s past.Selection, differi
 		delete(first, key)
 		return show(a, m.Second.Peek(v))
 	}); err != nil {
-		return n, err
+		return err
 	}
 	for _, key := range slices.Sorted(maps.Keys(first)) {
 		if err := show(first[key], nil); err != nil {
-			return n, err
+			return err
 		}
 	}
-	return n, nil
+	return nil
 }
 
-// describe returns how the two sides of a key differ, or "". One side may be nil.
-func (m *Diff) describe(a, b *Entry) (string, error) {
+// describe returns how the two sides of a key differ, or zero. One side may be nil.
+func (m *Diff) describe(a, b *Entry) (d Difference, _ error) {
 	if a != nil {
 		a = m.First.Peek(&a.Version)
 	}
 	one := cmp.Or(b, a)
 	if (a == nil || !m.First.SelectedBefore(one, a.Value)) && !m.First.Selects(one) {
-		return "", nil
+		return d, nil
 	}
 	before, after, err := m.First.DiffTexts(a, b)
 	if err != nil || bytes.Equal(before, after) {
-		return "", err
+		return d, err
 	}
-	name := one.FullTitle()
+	d = Difference{Namespace: one.Namespace, Name: one.Title(), Change: logChanged, title: one.FullTitle()}
 	switch {
-	case m.Summary && a == nil:
-		return logCreated + "   " + name + "\n", nil
-	case m.Summary && b == nil:
-		return logDeleted + "   " + name + "\n", nil
-	case m.Summary:
-		return logChanged + "   " + name + "\n", nil
+	case a == nil:
+		d.Change = logCreated
+	case b == nil:
+		d.Change = logDeleted
+	}
+	if m.Summary {
+		return d, nil
 	}
 	title := func(side int, o *Store) string {
-		return fmt.Sprintf("%s, revision %d of %s", name, m.Revision[side], o.Name)
+		return fmt.Sprintf("%s, revision %d of %s", d.title, m.Revision[side], o.Name)
 	}
-	_, lines, _ := strings.Cut(string(diff.Diff(title(0, m.First), before, title(1, m.Second), after)), "\n") // the first line is redundant
-	return lines, nil
+	_, d.Diff, _ = strings.Cut(string(diff.Diff(title(0, m.First), before, title(1, m.Second), after)), "\n") // the first line is redundant
+	return d, nil
 }
 
 // Text returns the text to compare: an object without the fields that each write changes,

@@ -20,7 +20,7 @@ import (
 // Manifest is an object for kubectl create or kubectl replace.
 type Manifest struct {
 	Title string
-	YAML  []byte
+	Text  []byte
 }
 
 // planKubectl makes the manifests, and returns warnings about what kubectl cannot restore.
@@ -63,7 +63,7 @@ func (p *planner) planKubectl(ctx context.Context) (limits []string, err error) 
 		if made.IsSecret() && !p.ShowSecrets {
 			blockMasked(made)
 		}
-		text, err := printableYAML(made)
+		text, err := p.encode(made)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", escape(c.key), err)
 		}
@@ -235,6 +235,13 @@ func (p *planner) describe(sum shortfalls) (warnings []string) {
 		warnf("an API server needs a moment to serve a new definition; if kubectl does not find its resources, run the command again")
 	}
 	return warnings
+}
+
+func (p *planner) encode(o object.Object) ([]byte, error) {
+	if p.JSON {
+		return o.JSON()
+	}
+	return printableYAML(o)
 }
 
 // printableYAML returns a manifest in which YAML's merge key and characters that change the

@@ -46,9 +46,10 @@ type Request struct {
 	All        bool      // the targets are all objects of the store's namespace, or of the cluster
 	Revision   int64     // restore the state at this revision; 0: restore what was deleted
 	Since      time.Time // leave out objects of a type that were deleted earlier
-	Include    []string  // overrides reasons to leave objects out; see ValidInclude
+	Include    []string  // overrides reasons to leave objects out; see Includable
 	NoContents bool      // restore namespaces and definitions without the objects in them
 	Apply      bool      // plan for Plan.Apply, not for kubectl: nothing is masked, and existing objects may be completed
+	JSON       bool      // the manifests are JSON, not YAML
 	Hint       string    // ends the error if nothing is found
 
 	Chosen []*past.Version // with Revision and in place of Targets: exactly what to restore

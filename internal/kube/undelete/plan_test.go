@@ -288,7 +288,7 @@ func TestPlanWithHiddenRanges(t *testing.T) {
 	store.Readable = []past.Range{past.Prefix("/registry/persistentvolumeclaims/n/")}
 	store.Reader = objects.Restrict(store.Reader, store.Readable, func(string) {})
 	p := plan(t, store, "/registry/persistentvolumeclaims/n/c", Request{})
-	if restored(p) != "c" || !bytes.Contains(p.Manifests[0].YAML, []byte("volumeName: v")) || len(p.Warnings) != 1 {
+	if restored(p) != "c" || !bytes.Contains(p.Manifests[0].Text, []byte("volumeName: v")) || len(p.Warnings) != 1 {
 		t.Errorf("manifests %s, warnings %q", p.Manifests, p.Warnings)
 	}
 }

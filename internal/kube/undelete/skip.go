@@ -36,13 +36,8 @@ var includeNames = map[Reason]string{
 	manifest.Controlled: "controlled", interruptedRun: "controlled", untilRestart: "controlled", manifest.Momentary: "short-lived",
 }
 
-// IncludeChoices lists the values of Request.Include.
-const IncludeChoices = "earlier, finished, history, controlled, short-lived or all"
-
-// ValidInclude reports whether name is one of IncludeChoices.
-func ValidInclude(name string) bool {
-	return name == "all" || slices.Contains(slices.Collect(maps.Values(includeNames)), name)
-}
+// Includable lists the values of Request.Include.
+var Includable = []string{"earlier", "finished", "history", "controlled", "short-lived", "all"}
 
 // Override returns the value of Request.Include that restores such objects anyway, or "".
 func (r Reason) Override() string { return includeNames[r] }

@@ -166,20 +166,37 @@ func (s Server) Remove(ctx context.Context, name string, force bool) (int64, err
 		return 0, err
 	}
 	defer l.unlock()
-	t, err := s.get(ctx, name)
+	t, err := s.removable(ctx, name)
 	if err != nil {
-		return 0, err
-	}
-	if t.State() == moved { // without the source, the move cannot finish
-		return 0, t.allow()
-	}
-	if err := s.checkStoppable(ctx, t); err != nil {
 		return 0, err
 	}
 	if err := l.keepEmpty(ctx, t, force || t.State() == deleting); err != nil {
 		return 0, err
 	}
 	return l.remove(ctx, t)
+}
+
+// CheckRemove is a dry run of Remove.
+func (s Server) CheckRemove(ctx context.Context, name string, force bool) (int64, error) {
+	t, err := s.removable(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	if err := s.checkEmpty(ctx, t, force || t.State() == deleting); err != nil {
+		return 0, err
+	}
+	return s.Keys(ctx, t)
+}
+
+func (s Server) removable(ctx context.Context, name string) (*Tenant, error) {
+	t, err := s.get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if t.State() == moved { // without the source, the move cannot finish
+		return nil, t.allow()
+	}
+	return t, s.checkStoppable(ctx, t)
 }
 
 // deletesAtOnce keeps each deletion short, because other tenants' writes queue behind it.

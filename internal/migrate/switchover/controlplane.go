@@ -1,0 +1,60 @@
+package switchover
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/pkg/etcddir"
+)
+
+const (
+	k3sKineSocket = "/var/lib/rancher/k3s/server/kine.sock"
+	k0sKineSocket = "/run/k0s/kine/kine.sock:2379"
+)
+
+// ControlPlane says how to reach the cluster of a machine.
+type ControlPlane struct {
+	Kubeconfig              string // of its administrator
+	Endpoint, CA, Cert, Key string // of its datastore; empty if that is the keelson service, or unknown
+}
+
+// FindControlPlane reads the files of kubeadm, k3s or k0s below root. The result is zero on other machines.
+// The error says that this user may not read the files.
+func FindControlPlane(root string) (ControlPlane, error) {
+	p := &Plan{Machine: &Machine{Root: root}}
+	var err error
+	if p.journal, err = p.detect(); errors.Is(err, ErrLayout) {
+		return ControlPlane{}, nil
+	}
+	found, sign := p.distribution().localEtcd(), apiManifest
+	switch {
+	case p.Kubeadm:
+	case p.K0s != "":
+		found, sign = etcdOrKine(root, found, k0sData, k0sKineSocket), k0sKubeconfig
+	default:
+		found, sign = etcdOrKine(root, found, k3sData, k3sKineSocket), k3sData
+	}
+	if file, err := os.Open(root + sign); errors.Is(err, fs.ErrPermission) {
+		return ControlPlane{}, err
+	} else if err == nil {
+		_ = file.Close()
+	}
+	moved, _ := readJournal(os.DirFS(root + "/")) // zero if it is unreadable
+	if moved.OnKeelson || found.Endpoint == endpoint {
+		found = etcdTLS{}
+	}
+	return ControlPlane{p.distribution().describe(true).kubeconfig, found.Endpoint, found.CA, found.Cert, found.Key}, nil
+}
+
+// etcdOrKine prefers etcd, because a move from kine to etcd can leave kine's socket behind.
+func etcdOrKine(root string, etcd etcdTLS, data, socket string) etcdTLS {
+	if _, err := os.Stat(filepath.Join(root+data, "etcd", etcddir.Log)); err == nil {
+		return etcd
+	}
+	if exists(root + socket) {
+		return etcdTLS{Endpoint: "unix://" + socket}
+	}
+	return etcdTLS{}
+}
