@@ -26,6 +26,11 @@ FUZZTIME ?= 20000x
 build: ## build bin/keelson, one static file
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/keelson .
 
+.PHONY: demo
+demo: build ## try undo and the web UI on a made-up incident
+	@CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o bin/keelson-demo ./internal/demo
+	@exec bin/keelson-demo
+
 # kubeadm builds the name of the image from its imageRepository, "etcd" and its imageTag. It
 # reads the tag as a version of etcd, and ignores the part after the underscore.
 IMAGE ?= bin/keelson-image.tar

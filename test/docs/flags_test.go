@@ -54,6 +54,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/two-nodes.md":         {"test/docs/twonodes_test.go", "TestTwoNodesPage"},
 	"docs/continuous-backup.md": {"internal/backup/manual_test.go", "TestContinuousBackupPage"},
 
+	"docs/start/look.md":     {"test/transfer/look_linux_test.go", "TestOwnCluster"},
 	"docs/start/edge.md":     {"test/docs/start_test.go", "TestStartEdge"},
 	"docs/start/ha.md":       {"test/docs/start_test.go", "TestStartHA"},
 	"docs/start/postgres.md": {"test/docs/start_test.go", "TestStartPostgres"},

@@ -1,6 +1,13 @@
 package docs
 
 import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -13,8 +20,7 @@ func TestReadme(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "README.md")
 	page.Leave(t, "it runs the other tests", "Start", "make test")
-	page.Leave(t, "TestUndo of test/apiserver has a control plane", "Undo", "$ keelson log", "REVISION", "48230", "48251",
-		"$ keelson undo", "Back to", "recreate", "revert", "spec.replicas", "Writers:", "kubectl:", "Apply")
+	page.Leave(t, "TestOwnCluster of test/transfer has control planes", "Look at your own cluster", "sudo ./keelson log -A --summary")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"})
 	// README.md starts keelson without flags, but the default port and directory may be
@@ -29,5 +35,55 @@ func TestReadme(t *testing.T) {
 	m.Run(page.Take(t, "Start", "etcdctl put"))
 	if out := m.Run(page.Take(t, "Start", "etcdctl get")); out != "greeting\nhello\n" {
 		t.Errorf("it prints %q", out)
+	}
+	followDemo(t, page, root)
+}
+
+// varying matches the times and ports in the demo's output.
+var varying = regexp.MustCompile(`(\d{4}-\d\d-\d\d )?\d\d:\d\d(:\d\d)?( \S+ \(.* ago\))?|127\.0\.0\.1:\d+`)
+
+// followDemo does what the demo says, in a terminal whose variables name another cluster, and compares the output with README.md.
+func followDemo(t *testing.T, page *docspage.Page, root string) {
+	m := docspage.NewMachine(t, nil)
+	demo := harness.StartProcess(t, m.Root, "demo", "bash", "-c", "cd "+root+"; exec "+page.Take(t, "Try undo", "make demo"))
+	m.Says(demo, "Ctrl-C")
+	said := string(demo.Log())
+	settings, address := regexp.MustCompile(`source (\S+)`).FindStringSubmatch(said)[1], regexp.MustCompile(`http://\S+`).FindString(said)
+	commands := regexp.MustCompile(`(?m)^  keelson .*`).FindAllString(said, -1)
+	if len(commands) != 3 || !strings.Contains(said, "made up") {
+		t.Fatalf("the demo says:\n%s", said)
+	}
+	typed := func(command, answer string) string {
+		terminal := exec.Command("script", "--quiet", "--command", "stty cols 120; . "+settings+";"+command+"; echo exit code $?", os.DevNull)
+		terminal.Env = append(os.Environ(), "SHELL=/bin/sh", "NO_COLOR=1", "KUBECONFIG=/nonexistent", "KEELSON_FROM=/nonexistent", "ETCDCTL_CACERT=/nonexistent")
+		terminal.Stdin = strings.NewReader(answer)
+		out, err := terminal.CombinedOutput()
+		testaid.Must(t, err)
+		return "$" + command + "\n" + string(out)
+	}
+	shows := func(out string, texts ...string) {
+		t.Helper()
+		normal := func(text string) string {
+			return strings.Join(strings.Fields(varying.ReplaceAllString(text, "*")), " ")
+		}
+		for _, text := range texts {
+			if !strings.Contains(normal(out), normal(text)) {
+				t.Errorf("%q is missing in:\n%s", text, out)
+			}
+		}
+	}
+	overview, _, _ := strings.Cut(address, "?")
+	shows(typed("curl -s --cookie '' '"+address+"' "+overview, ""), "shop/web")
+	shows(typed(commands[1], ""), "- replicas: 6", "exit code 1")
+	example := strings.Split(page.File(t, "Try undo"), "$ ")
+	for i, out := range []string{typed(commands[0], ""), typed(commands[2], "y\n")} {
+		command, output, _ := strings.Cut(example[i+1], "\n")
+		shows(out, command, output, "exit code 0")
+	}
+	shows(typed(commands[2], ""), "Nothing to undo")
+
+	_ = demo.Stop() // make reports the signal
+	if _, err := os.Stat(filepath.Dir(settings)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the demo has left its data: %v", err)
 	}
 }

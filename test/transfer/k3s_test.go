@@ -169,11 +169,7 @@ func (k *k3s) start() {
 		kine := startKine(t, k.path(k3sServer), "")
 		k.on, k.store, endpoint = "SQLite", kine.Process, kine.endpoint
 	}
-	k.api = startAPIServer(t, k.root, k.pki, endpoint)
-	k.write("/etc/rancher/k3s/k3s.yaml", fmt.Sprintf(`current-context: default
-contexts: [{name: default, context: {cluster: default, user: default}}]
-clusters: [{name: default, cluster: {server: %q, certificate-authority: %q}}]
-users: [{name: default, user: {client-certificate: %q, client-key: %q}}]`, k.api.url, k.pki.CA, k.pki.ClientCert, k.pki.ClientKey))
+	k.startAPI(endpoint, "/etc/rancher/k3s/k3s.yaml")
 
 	// k3s keeps its encrypted certificates outside /registry, under a hash of its token.
 	const bootstrap, path = "/bootstrap/0123456789ab", "/api/v1/namespaces/kube-public/configmaps"
@@ -193,6 +189,14 @@ users: [{name: default, user: {client-certificate: %q, client-key: %q}}]`, k.api
 	cm.Metadata.Name = fmt.Sprint("start-", len(k.versions))
 	testaid.Must(t, k.api.do(t.Context(), http.MethodPost, path, cm, &cm))
 	k.versions[cm.Metadata.Name] = cm.Metadata.ResourceVersion
+}
+
+func (k *k3s) startAPI(endpoint, kubeconfig string) {
+	k.api = startAPIServer(k.t, k.root, k.pki, endpoint)
+	k.write(kubeconfig, fmt.Sprintf(`current-context: default
+contexts: [{name: default, context: {cluster: default, user: default}}]
+clusters: [{name: default, cluster: {server: %q, certificate-authority: %q}}]
+users: [{name: default, user: {client-certificate: %q, client-key: %q}}]`, k.api.url, k.pki.CA, k.pki.ClientCert, k.pki.ClientKey))
 }
 
 // oldRefuses checks that the old datastore serves neither stale nor empty data.

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"path"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+)
+
+// cluster stores objects roughly as kube-apiserver does. It validates nothing, and has no controllers.
+type cluster struct {
+	store  *clientv3.Client
+	behind atomic.Int64 // the duration by which its clock is set back
+}
+
+func (c *cluster) now() time.Time { return time.Now().Add(-time.Duration(c.behind.Load())) }
+
+func (c *cluster) setClock(t time.Time) { c.behind.Store(int64(time.Since(t))) }
+
+// keyOf takes any name of a built-in kind.
+func keyOf(kind, namespace, name string) string {
+	r, _ := object.FindResource(kind)
+	return path.Join("/registry", r.Prefix, namespace, name)
+}
+
+// get returns nil if there is no such object.
+func (c *cluster) get(ctx context.Context, key string) (o map[string]any, _ error) {
+	got, err := c.store.Get(ctx, key)
+	if err != nil || len(got.Kvs) == 0 {
+		return nil, err
+	}
+	if err := json.Unmarshal(got.Kvs[0].Value, &o); err != nil {
+		return nil, err
+	}
+	nested.Map(o, "metadata")["resourceVersion"] = fmt.Sprint(got.Kvs[0].ModRevision)
+	return o, nil
+}
+
+// put completes an object's metadata, and stores it.
+func (c *cluster) put(ctx context.Context, manager string, o map[string]any) error {
+	meta, now := nested.Map(o, "metadata"), c.now().UTC().Format(time.RFC3339)
+	key := keyOf(nested.String(o, "kind"), nested.String(meta, "namespace"), nested.String(meta, "name"))
+	old, err := c.get(ctx, key)
+	if err != nil {
+		return err
+	}
+	meta["uid"], meta["creationTimestamp"] = rand.Text(), now
+	if was := nested.Map(old, "metadata"); was != nil {
+		meta["uid"], meta["creationTimestamp"] = was["uid"], was["creationTimestamp"]
+		if meta["managedFields"] == nil {
+			meta["managedFields"] = was["managedFields"]
+		}
+	}
+	delete(meta, "resourceVersion")
+	if fields := changedFields(old, o); len(fields) > 0 {
+		entries := slices.DeleteFunc(nested.List(meta, "managedFields"), func(entry any) bool {
+			return nested.String(entry, "manager") == manager && nested.String(entry, "operation") == "Update"
+		})
+		meta["managedFields"] = append(entries, map[string]any{
+			"manager": manager, "operation": "Update", "apiVersion": o["apiVersion"], "time": now, "fieldsType": "FieldsV1", "fieldsV1": fields,
+		})
+	}
+	value, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	stored, err := c.store.Put(ctx, key, string(value))
+	if err == nil {
+		meta["resourceVersion"] = fmt.Sprint(stored.Header.Revision)
+	}
+	return err
+}
+
+// changedFields returns a set in the form of managedFields, without the metadata.
+func changedFields(old, o map[string]any) map[string]any {
+	set := make(map[string]any)
+	for name, value := range o {
+		if name != "metadata" && !reflect.DeepEqual(old[name], value) {
+			set["f:"+name] = changedFields(nested.Map(old, name), nested.Map(o, name))
+		}
+	}
+	return set
+}
