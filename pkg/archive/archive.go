@@ -19,6 +19,21 @@
 // Invariant: if the log has deleted a version that no segment has, the next segment skips
 // numbers, and no View reaches back across that break: any earlier state may have had that
 // version. Errors never delete segments: those before a break expire like all others.
+//
+// # Space
+//
+// A version is stored as a difference, and a key that changes is stored in full about once an hour.
+// A full history gives up versions in this order, the oldest first (thin.go has the thresholds):
+//
+//  1. Intermediate versions of noisy keys, starting with the keys that take the most space.
+//  2. Intermediate versions of a noisy resource, such as policy reports.
+//  3. The status updates of all other keys.
+//  4. The rollouts of a noisy resource.
+//  5. All versions of a resource that fills the history with short-lived objects, except its deletions.
+//  6. The oldest segments.
+//
+// The first four steps keep each creation and deletion, and the version before a deletion. Every step
+// but the first is recorded as a loss.
 package archive
 
 import (

@@ -6,6 +6,14 @@
 // Of the server it knows nothing but etcd's services and the size of a message.
 // Its own are the limits on JSON, before it is read (body.go) and until the client
 // has read it (reply.go).
+//
+// # Limits
+//
+//   - A request may have 4 × (--max-request-bytes plus 512 KiB) and 65,536 objects. A larger one gets HTTP 400.
+//   - Its body must arrive within 30 s.
+//   - A client must read a response within 30 s plus 1 s per MiB, or its connection is closed.
+//   - Requests in flight may take 64 MiB, and unread responses up to 128 MiB. One client address gets half
+//     of each. Further requests get HTTP 429.
 package gateway
 
 import (

@@ -11,7 +11,7 @@ import (
 )
 
 // journalDelay is how long the database may lack an ordinary batch. A transaction costs the disk as
-// much as ten journal entries. docs/sql.md and docs/backup.md state this lag.
+// much as ten journal entries. docs/sql.md states this lag.
 const journalDelay = 10 * time.Second
 
 // retryWait is the time between attempts to write to a database that another program has

@@ -14,7 +14,6 @@ func TestRestorePage(t *testing.T) {
 	const back, etcdctl = "Go back to a moment", "etcdctl --endpoints=unix:///run/k.sock "
 	page := docspage.Open(t, "docs/restore.md")
 	page.Leave(t, "TestRestoreCluster runs it", "A cluster", "keelson restore --rejoin")
-	page.Leave(t, "it is output", "The steps", "Backup:", "Origin:", "State:", "Replaces:", "Loses:", "Copy:", "Continue?", "Restored.", "To undo:")
 	m := docspage.NewMachine(t, []string{"etcdctl"})
 	m.Mkdir("/var/lib", "/run", "/backup")
 	m.Export("export KEELSON_DATA_DIR=/var/lib/keelson KEELSON_SNAPSHOT_DIR=/backup KEELSON_LISTEN_CLIENT_URLS=unix:///run/k.sock")

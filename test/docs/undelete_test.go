@@ -32,8 +32,7 @@ func TestUndeletePage(t *testing.T) {
 	prints(page.Take(t, "Restore with kubectl", "keelson undelete ns/shop"), "Namespace")
 	m.Run(page.Take(t, "Undelete", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS && etcdctl compact 5")
 	prints("keelson undelete ns/shop --from=now.db", "Namespace")
-	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "Undelete",
-		"$ keelson undelete ns/shop --apply", "keelson: writing", "namespace/", "service/", "deployment.", "keelson: 3")
-	page.Leave(t, "TestObjectsPage lists deletions", "Undelete", "$ keelson undelete", "TIME", "2026")
+	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "Undelete", "keelson undelete ns/shop --apply")
+	page.Leave(t, "TestObjectsPage lists deletions", "Undelete", "keelson undelete")
 	testaid.Must(t, server.Stop())
 }

@@ -6,6 +6,22 @@
 //
 // Invariant: a run keeps no state outside the cluster. A new plan for the same revision has exactly
 // the steps that an interrupted run has left.
+//
+// # What stays without --include=data
+//
+//   - New claims, volumes, volume snapshots, nodes, namespaces and CRDs, and a new object whose deletion would
+//     also delete one of these or an older object.
+//   - New custom resources with finalizers, and objects that their chart asks to keep.
+//   - New Secrets, ConfigMaps, Services, ServiceAccounts and NetworkPolicies that any of the above may need,
+//     and the Secrets of a workload whose claim stays.
+//   - A volume's binding and size, claim templates, any policy Retain, and replicas whose claims would be deleted.
+//   - A CRD that would lose fields, and a custom resource that has gained a claim.
+//   - The deletion of a volume that was not retained.
+//
+// # Operators
+//
+// If deleted resources wait on an operator's finalizers, even a partial undo does not start that operator.
+// Undo recognizes it by its RBAC permissions. If those are unknown, undo holds back every stopped workload.
 package undo
 
 import (

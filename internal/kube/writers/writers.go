@@ -5,6 +5,15 @@
 // of each writer's behavior, and Evidence.Judge is a pure function of that and of the object.
 //
 // Invariant: a name that is on no list is trusted only with ordinary objects.
+//
+// The first rule that fits a writer decides:
+//
+//  1. A known tool counts as a person, even on a node or in an operator's Secret.
+//  2. A controller writes any status, holds a Lease, is named like a controller, or keeps rewriting one object.
+//  3. The writer of a node, an owned object, or a custom resource without a tool's marks is doubtful.
+//  4. Any other writer is a pipeline.
+//
+// The deletion of a claim, volume, Secret, namespace or CRD is never routine, except for a pod's ephemeral claim.
 package writers
 
 import (
