@@ -16,6 +16,14 @@
 // records the gap (gap.go). A restore cuts the chain back to the restored state (carry.go). A node
 // whose chain is too short copies the older segments from another node (backfill.go).
 //
+// A pack is stored before its sources are deleted, and its name says which ones it replaces. Thinning leaves a
+// marker for each run of versions, so a past state is either exact or known to be missing.
+//
+// Each time the data is loaded, the archive compares it with the segments. In a shared database it also checks
+// that other servers kept what they deleted. A failed write is retried, from memory in a data directory, before
+// the compaction continues with a break. The settings are stored beside the segments, so a server that lacks
+// them continues the history until it expires.
+//
 // Invariant: if the log has deleted a version that no segment has, the next segment skips
 // numbers, and no View reaches back across that break: any earlier state may have had that
 // version. Errors never delete segments: those before a break expire like all others.

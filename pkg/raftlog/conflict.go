@@ -19,6 +19,10 @@ import (
 // entries. A member that does forget, unnoticed by incarnation.go, can elect a leader that
 // lacks acknowledged writes. The checks here stop a node only on proof of such a loss: two
 // different committed entries at one index, or an acknowledged entry that is gone.
+//
+// The checks miss two entries of the same term, a write that the node had not yet recorded as committed, a node
+// that receives a snapshot or runs an older version, and an older copy if the leader has changed since. A
+// foreign database goes unnoticed if it ends exactly where the Raft log begins.
 
 // retire keeps the node from starting again, and returns why. After a restart the proof
 // may be gone, and a snapshot could replace the only copy of acknowledged writes.

@@ -20,6 +20,9 @@ import (
 // is first opened. Every node records the first incarnation that it sees of each peer, and
 // opens its streams with its own and with the one it has recorded for the receiver. An
 // unknown incarnation, such as that of an older version, matches any other.
+//
+// The check misses an older copy of the directory, a member whose incarnation file is lost, and a member of
+// which the peers have no record.
 
 // incarnationFile has the incarnation of node id, which is this node or a peer.
 func incarnationFile(dir string, id uint64) string {

@@ -13,6 +13,9 @@ import "time"
 //	hub      answer   notification   notification     notification   answer
 //
 // This involves only the server that has the watch, wherever the reads and writes arrive.
+//
+// The cache can then be newer than the last consistent read. The API allows that, but Kubernetes' cacher test
+// TestLists/…/ConsistentList does not expect it.
 const (
 	followUpWindow = 100 * time.Millisecond
 

@@ -1,5 +1,9 @@
 // Package restore puts a snapshot, or a state of a continuous backup, into a datastore. It prints
 // nothing. The commands and the restore at startup check and open what they need, and then call Job.Run.
+//
+// The restore command reads its source twice: to verify it, and to write it once the user has agreed and the
+// old data is copied. A node that joins its cluster by URL gets a single server's data, and founds a cluster
+// only when all other nodes are empty.
 package restore
 
 import (

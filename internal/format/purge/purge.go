@@ -2,6 +2,11 @@
 //
 // A purge is the value of an ordinary key below Prefix. It therefore reaches every server, even through
 // a leader of an earlier release, and it never expires: a node may return at any time.
+//
+// A purge is written after a compaction, and servers mask its versions at once. Each server then rewrites the
+// affected packs, defragments, replaces its Raft log, and rewrites the copies that restores have set aside.
+// Every step can be repeated, and each start checks them again. A restore, or a server that sees a failover,
+// records lost purges again.
 package purge
 
 import (

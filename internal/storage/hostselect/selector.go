@@ -1,13 +1,3 @@
-// Package hostselect decides which host of a database URL new connections use. An old primary
-// that comes back, or a Galera node that runs alone, accepts writes although another host has
-// newer data. So each new connection waits for a round (round.go) that compares all hosts:
-//
-//	observe  probe.go     connect to all hosts at once, and read their heads
-//	         relation.go  compare the logs of two hosts, if a rule asks for that
-//	decide   decide.go    pure rules for a starting server, a running server and a reader
-//	explain  explain.go   the wording of refusals and warnings
-//
-// ARCHITECTURE.md lists the rules under "Choosing a database host".
 package hostselect
 
 import (

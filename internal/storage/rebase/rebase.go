@@ -6,6 +6,9 @@
 //
 // The store states what its evaluation depends on (Terms), and the database checks that under
 // the head's lock. The stored rows are exactly those that a turn would have written.
+//
+// Each request must involve a single key. Afterwards the store applies the missed batches, evaluates its
+// requests again, and verifies that it gets the stored records.
 package rebase
 
 import (

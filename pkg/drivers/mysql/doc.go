@@ -37,6 +37,10 @@
 // Without a binary log, a commit is visible before it is synced, so a reader makes a commit of
 // its own before it returns the batches of others.
 //
+// settings.go also refuses statement-based replication, a disabled redo log, and a Galera node with
+// wsrep_on=OFF, pc.ignore_quorum or pc.ignore_sb. A writable replica only gets a warning, because two primaries
+// also replicate from each other.
+//
 // # Limits
 //
 //   - Filters go unnoticed on a Galera node without log_bin, and in binlog-do-db=a,keelson, which is a single name. If

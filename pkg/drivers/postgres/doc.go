@@ -23,6 +23,14 @@
 // only if there is a synchronous standby. A batch is then shown only when it is known to be
 // there: commit.go says how.
 //
+// # Limits
+//
+//   - A frozen instance's session is ended after about 3 s. A restore, or the retry of an interrupted write,
+//     may just be slow, and gets up to 15 s.
+//   - After an instance is killed, a physical compaction can take 15 s, and leases may stop expiring for 17 s.
+//   - Logical replicas are recognized by pg_subscription_rel. If a pooler moves open connections to a replica,
+//     the log notices within 5 s.
+//
 // # Measured
 //
 // With the benchmarks of this package: PostgreSQL 15 on the same 2 cores, over a unix
