@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"filippo.io/age/armor"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
 )
 
 // Magic begins every file that age has encrypted, and ArmorMagic one from age --armor.
@@ -58,7 +58,7 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 	}
 	var names []string
 	for item := range strings.FieldsFuncSeq(encryptTo, func(r rune) bool { return r == ',' }) {
-		found, err := parseRecipients(strings.TrimSpace(item))
+		found, err := parseRecipients(secretfile.Trim(item))
 		if err != nil {
 			return k, fmt.Errorf("--backup-encrypt-to: %w", err)
 		}
@@ -87,14 +87,14 @@ func (k Keys) WithIdentities(setting, identityFile string) (Keys, error) {
 	if IsPrivate(identityFile) {
 		return k, errors.New(setting + " takes the path of a file, not the key itself")
 	}
-	text, err := os.ReadFile(identityFile)
+	text, err := secretfile.Read(identityFile)
 	if err != nil {
 		return k, fmt.Errorf("%s: %w", setting, err)
 	}
 	if fips140.Enforced() { // no key can be used, and age would never finish parsing a post-quantum one
 		return k, nil
 	}
-	if k.identities, err = age.ParseIdentities(bytes.NewReader(text)); err != nil {
+	if k.identities, err = age.ParseIdentities(strings.NewReader(secretfile.Trim(text))); err != nil {
 		return k, fmt.Errorf("%s: %s is not a file of private keys as age-keygen writes it", setting, identityFile)
 	}
 	return k, nil
@@ -108,20 +108,21 @@ func isSSH(text string) bool {
 }
 
 func parseRecipients(item string) ([]age.Recipient, error) {
-	text := []byte(item)
+	text := item
 	if !IsPrivate(item) && !isSSH(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
 		var err error
-		if text, err = os.ReadFile(item); err != nil {
+		if text, err = secretfile.Read(item); err != nil {
 			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)
 		}
 	}
-	if IsPrivate(string(text)) {
+	text = secretfile.Trim(text)
+	if IsPrivate(text) {
 		return nil, errors.New("this is a private key: use its public key (age1…), which age-keygen -y prints")
 	}
-	if isSSH(string(text)) {
+	if isSSH(text) {
 		return nil, errSSH
 	}
-	return age.ParseRecipients(bytes.NewReader(text))
+	return age.ParseRecipients(strings.NewReader(text))
 }
 
 // Encrypts reports whether there are public keys.

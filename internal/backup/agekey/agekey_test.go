@@ -56,3 +56,26 @@ func TestFIPSIsNamed(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestPastedKeys(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	save := func(text string) string {
+		file := filepath.Join(t.TempDir(), "key")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	for _, form := range []string{"KEY  \n", "\t KEY", "KEY\r\n \r\n", "\ufeffKEY", "KEY\u00a0", "KEY \n\ufeff # another file\r\nKEY"} {
+		public := strings.ReplaceAll(form, "KEY", id.Recipient().String())
+		private := save(strings.ReplaceAll(form, "KEY", id.String()))
+		for _, encryptTo := range []string{public, save(public)} {
+			if keys, err := Load(encryptTo, private); err != nil || !keys.CanDecrypt() {
+				t.Errorf("%q: %v", form, err)
+			}
+		}
+	}
+}

@@ -27,3 +27,13 @@ func Read(path string) (string, error) {
 	}
 	return text, nil
 }
+
+// Trim removes what pasting or an editor adds to a key: byte order marks, and spaces around the text
+// and around each of its lines.
+func Trim(text string) string {
+	lines := strings.Split(strings.ReplaceAll(text, "\ufeff", ""), "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimSpace(line)
+	}
+	return strings.TrimSpace(strings.Join(lines, "\n"))
+}

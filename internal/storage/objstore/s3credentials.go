@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
@@ -27,6 +28,18 @@ var reads atomic.Int64 // of AWS's files, in flight
 
 // quotesLine matches the errors of minio's INI parser that repeat a line, which may hold a secret.
 var quotesLine = regexp.MustCompile(`^(key-value delimiter not found|empty key name|unclosed section|missing closing)`)
+
+// trimmedEnv reads AWS's variables. Their values often end in a line break if they come from a Secret.
+type trimmedEnv struct{ credentials.EnvAWS }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (e *trimmedEnv) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	value, err := e.EnvAWS.RetrieveWithCredContext(cc)
+	value.AccessKeyID = secretfile.Trim(value.AccessKeyID)
+	value.SecretAccessKey = secretfile.Trim(value.SecretAccessKey)
+	value.SessionToken = secretfile.Trim(value.SessionToken)
+	return value, err
+}
 
 // patientFiles reads AWS's files, and gives up on a credential_process that hangs.
 type patientFiles struct {
@@ -102,7 +115,7 @@ func (s *S3) login(ctx context.Context, transport http.RoundTripper) (*minio.Cli
 // last one asks the metadata service of a container or service account, if there is one,
 // or else that of the machine.
 func (s *S3) providers() []credentials.Provider {
-	all := []credentials.Provider{&credentials.EnvAWS{}, &patientFiles{new(credentials.FileAWSCredentials), s.transport.ResponseHeaderTimeout}}
+	all := []credentials.Provider{&trimmedEnv{}, &patientFiles{new(credentials.FileAWSCredentials), s.transport.ResponseHeaderTimeout}}
 	container := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")+os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != ""
 	machine := s.aws && !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 	if container || machine {
@@ -131,7 +144,7 @@ func (s *S3) role() *credentials.IAM {
 // explainProvider adds the source of the credentials to an error.
 func explainProvider(p credentials.Provider, err error) error {
 	switch p.(type) {
-	case *credentials.EnvAWS:
+	case *trimmedEnv:
 		return fmt.Errorf("the environment: %w", err)
 	case *patientFiles:
 		return fmt.Errorf("AWS's files: %w", err)

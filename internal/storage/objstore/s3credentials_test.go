@@ -124,3 +124,32 @@ func TestS3PrivateSTS(t *testing.T) {
 		t.Error("the STS replaces the metadata service")
 	}
 }
+
+func TestS3PastedCredentials(t *testing.T) {
+	place := newStorage(t, false).place(t, S3Options{})
+	check := func(source string) {
+		t.Helper()
+		client, err := place.login(t.Context(), place.transport)
+		if err != nil {
+			t.Fatal(source, err)
+		}
+		got, err := client.GetCreds()
+		if err != nil || got.AccessKeyID != "id" || got.SecretAccessKey != "se cret" || got.SessionToken != "token" {
+			t.Errorf("%s: %#v, %v", source, got, err)
+		}
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "\ufeffid ")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", " se cret\r\n")
+	t.Setenv("AWS_SESSION_TOKEN", "token\n")
+	check("variables")
+
+	file := filepath.Join(t.TempDir(), "credentials")
+	text := "\ufeff[default] \r\n aws_access_key_id = id \r\naws_secret_access_key = se cret \r\naws_session_token = token \r\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": file + ".none", "AWS_SHARED_CREDENTIALS_FILE": file} {
+		t.Setenv(name, value)
+	}
+	check("AWS's file")
+}
