@@ -3,6 +3,7 @@
 name: keelson
 arch: ${PACKAGE_ARCH}
 version: ${PACKAGE_VERSION}
+version_schema: none # version.sh writes the syntax of each format
 vendor: keelson
 maintainer: The keelson authors (https://github.com/keelson-io/keelson/issues)
 homepage: https://github.com/keelson-io/keelson

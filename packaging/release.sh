@@ -8,13 +8,7 @@ set -eu
 umask 022
 export CGO_ENABLED=0 GOWORK=off GOFLAGS='-trimpath -buildvcs=false' GOARM=7
 
-# Only a clean checkout of a tag gets the tag's version. Anything else sorts between the
-# last release and the next.
-last=$(git describe --tags --abbrev=0 --match 'v*' 2>/dev/null || echo v0.0.0)
-version=${last#v}
-if [ "$(git describe --tags --always --dirty --match 'v*')" != "$last" ]; then
-	version=$(echo "$version" | awk -F '[.-]' '{ print $1 "." $2 "." $3 + 1 }')-dev-$(git rev-parse --short=7 HEAD)
-fi
+version=$(packaging/version.sh)
 
 root=$PWD out=$PWD/bin/release work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -50,7 +44,8 @@ for platform; do
 	cp -R packaging/scripts packaging/openrc "$dir"
 	normalize "$dir"
 	for format in deb rpm apk; do
-		(cd "$dir" && PACKAGE_VERSION=$version PACKAGE_ARCH=$(echo "$arch" | sed 's/^arm$/arm7/') \
+		package_version=$(packaging/version.sh $format)
+		(cd "$dir" && PACKAGE_VERSION=$package_version PACKAGE_ARCH=$(echo "$arch" | sed 's/^arm$/arm7/') \
 			"$NFPM" package --config "$root/packaging/nfpm.yaml" --packager $format --target "$out")
 	done
 done
