@@ -78,7 +78,7 @@ exhaustive: ## run the full tier of SQLite and Raft, with all cases of their fau
 	cd .. && KEELSON_TIER=full $(GOTEST) ./pkg/drivers/sqlite/... ./pkg/raftlog/...
 
 upgrade: ## open the stores of the latest release, or of PREVIOUS=tag-or-commit, and upgrade its servers one by one
-	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster -run 'RollingUpgrade|Released'
+	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster ./docs -run 'RollingUpgrade|Released'
 
 # The comparison with etcd was made on SQLite, so only the suites that compare each answer start an etcd again.
 on-postgres: ## run SUITES with keelson on PostgreSQL, 2 ms away behind PgBouncer

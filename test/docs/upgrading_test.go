@@ -1,0 +1,77 @@
+package docs
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+// withoutOrigins is the last release that exits on the package's restore-origin.
+const withoutOrigins = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
+
+// TestReleasedRollback follows the page back to an earlier release, from the package's settings and
+// from data with a history and snapshots. It then upgrades again.
+func TestReleasedRollback(t *testing.T) {
+	t.Parallel()
+	t.Run("previous", func(t *testing.T) { rollBackTo(t, harness.PreviousBinary(t)) })
+	t.Run("without origins", func(t *testing.T) { rollBackTo(t, harness.ReleasedBinary(t, withoutOrigins)) })
+}
+
+func rollBackTo(t *testing.T, earlier string) {
+	const service = "keelson --config-file=/etc/keelson/keelson.yaml"
+	page := docspage.Open(t, "docs/upgrading.md", "Roll back")
+	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", docspage.Addresses(t, 1)[0])}
+	installSettings(t, m.Machine)
+	m.Link("earlier", earlier)
+	m.standIn("dpkg", "ln -sf earlier bin/keelson")
+	m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock")
+	wantValues := func(want string) {
+		t.Helper()
+		if got := m.Run("etcdctl get --prefix '' --print-value-only"); got != want {
+			t.Fatalf("the values are %q, want %q", got, want)
+		}
+	}
+
+	m.serve(service + " --snapshot-schedule='@every 1s'")
+	for i := range 3 {
+		m.Run(fmt.Sprint(`etcdctl put \/registry/configmaps/shop/a `, i)) // the backslash tells Run that this is no path
+	}
+	m.Run("etcdctl compact --physical 4")
+	harness.Eventually(t, "a snapshot", func() bool {
+		files, _ := filepath.Glob(m.Path("/var/backups/keelson/keelson-*-4-*"))
+		return len(files) > 0
+	})
+	m.Run("etcdctl put b before")
+
+	m.Run(page.Take(t, "", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
+	edit := page.Take(t, "", "sed ")
+	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
+		m.Run(edit)
+	}
+	m.systemctl(page.Take(t, "", "systemctl restart"), service)
+	m.systemctl(page.Take(t, "", "systemctl stop"), service)
+	m.Run(page.Take(t, "", "dpkg "))
+	page.Take(t, "", "systemctl start keelson")
+	m.launch(service)
+	said := func(text string) bool { return strings.Contains(string(m.server.Log()), text) }
+	harness.Eventually(t, "the earlier version serves or exits", func() bool { return said("ready to serve") || said("keelson: ") })
+	edit = page.Take(t, "", "sed ")
+	if said("--restore-if-empty needs --continuous-backup") {
+		m.Run(edit)
+		m.launch(service) // as Restart=always does
+	}
+	m.Ready(m.server)
+	wantValues("2\nbefore\n")
+	m.Run("etcdctl put c after")
+
+	m.Link("keelson", harness.KeelsonBinary(t))
+	installSettings(t, m.Machine)
+	m.systemctl("systemctl restart keelson", service)
+	wantValues("2\nbefore\nafter\n")
+	testaid.Must(t, m.server.Stop())
+}
