@@ -25,9 +25,9 @@ import (
 const welcome = `
 keelson is running on a temporary store. All of its data is made up: a few
 minutes ago, somebody broke the namespace shop. A small stand-in plays the API
-server, and nothing here touches a real cluster.
+server, so use keelson get in place of kubectl. Nothing touches a real cluster.
 
-Open the web UI:
+Open the web UI (the address works in one browser):
 
   %s
 In a new terminal, point keelson at the demo:

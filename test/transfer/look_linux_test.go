@@ -106,6 +106,9 @@ func lookAt(t *testing.T, layout nodeLayout) {
 	k.shell(migrate, false, "", "the cluster must be running")
 	k.shell(history+" | diff history -", true, "", "")
 	k.shell(files+" | diff before -", true, "", "")
+
+	// In a further user namespace, root has no privileges.
+	k.shell("chmod 0 var/lib; trap 'chmod 700 var/lib' EXIT; unshare --user keelson top", false, "", "run the command with sudo")
 }
 
 // startNode returns a control plane without keelson's package, and an endpoint of its datastore that needs no certificate.

@@ -203,6 +203,10 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 		return nil, err
 	}
 	u.flags.WarnOfAudit()
+	undated := func(s *decide.Step) bool { return s.Action == decide.Recreate && s.Cause.Time.IsZero() }
+	if !r.Time.IsZero() && slices.ContainsFunc(plan.Steps, undated) {
+		plan.Warnings = append(plan.Warnings, "the times of deletions were not recorded, so some may be from before the selected time; --revision is exact")
+	}
 	u.prepareCommands(all, plan)
 	return plan, nil
 }

@@ -80,6 +80,7 @@ func actorOf(w *Write) actor {
 
 type grouper struct {
 	all      []*Operation
+	previous *Operation // of the last write
 	latest   map[actor]*Operation
 	releases map[helm.Release]*Operation
 	deleting map[string]*Operation // by the identities of the objects that it has deleted
@@ -99,6 +100,7 @@ func group(writes []*Write) []*Operation {
 			op = g.commandOf(w)
 			op.last = w
 		}
+		g.previous = op
 		op.Writes = append(op.Writes, w)
 		op.edited[w.Key()] = true
 		for _, id := range w.identities() {
@@ -188,12 +190,17 @@ func (g *grouper) commandOf(w *Write) *Operation {
 		}
 	}
 	for _, other := range append(candidates, a) {
-		if op := g.latest[other]; op.precedes(w) && !op.repeats(w) {
+		if op := g.latest[other]; op.precedes(w) && !op.repeats(w) && !g.interrupted(op, w) {
 			return op
 		}
 	}
 	g.latest[a] = g.begin(a)
 	return g.latest[a]
+}
+
+// interrupted reports whether another command has written in between. Without times, that is the only sign of a pause.
+func (g *grouper) interrupted(op *Operation, w *Write) bool {
+	return op != g.previous && (w.at.IsZero() || op.last.at.IsZero())
 }
 
 // isReplacedBy reports whether a write creates what the operation has just deleted, as kubectl replace --force does.

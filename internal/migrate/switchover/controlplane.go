@@ -2,9 +2,12 @@ package switchover
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
@@ -23,23 +26,21 @@ type ControlPlane struct {
 // FindControlPlane reads the files of kubeadm, k3s or k0s below root. The result is zero on other machines.
 // The error says that this user may not read the files.
 func FindControlPlane(root string) (ControlPlane, error) {
+	for _, sign := range []string{apiManifest, k3sData, k0sKubeconfig} {
+		if err := unix.Access(root+sign, unix.R_OK); errors.Is(err, fs.ErrPermission) {
+			return ControlPlane{}, fmt.Errorf("%s: %w", sign, err)
+		}
+	}
 	p := &Plan{Machine: &Machine{Root: root}}
 	var err error
 	if p.journal, err = p.detect(); errors.Is(err, ErrLayout) {
 		return ControlPlane{}, nil
 	}
-	found, sign := p.distribution().localEtcd(), apiManifest
-	switch {
-	case p.Kubeadm:
-	case p.K0s != "":
-		found, sign = etcdOrKine(root, found, k0sData, k0sKineSocket), k0sKubeconfig
-	default:
-		found, sign = etcdOrKine(root, found, k3sData, k3sKineSocket), k3sData
-	}
-	if file, err := os.Open(root + sign); errors.Is(err, fs.ErrPermission) {
-		return ControlPlane{}, err
-	} else if err == nil {
-		_ = file.Close()
+	found := p.distribution().localEtcd()
+	if p.K0s != "" {
+		found = etcdOrKine(root, found, k0sData, k0sKineSocket)
+	} else if !p.Kubeadm {
+		found = etcdOrKine(root, found, k3sData, k3sKineSocket)
 	}
 	moved, _ := readJournal(os.DirFS(root + "/")) // zero if it is unreadable
 	if moved.OnKeelson || found.Endpoint == endpoint {
