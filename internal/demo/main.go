@@ -105,7 +105,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	return serveWeb(ctx, filepath.Join(bin, "keelson"), endpoint, func(address string) {
-		fmt.Printf(welcome, address, shellquote.Word(settings), incident.Format("15:04"))
+		fmt.Fprintf(os.Stdout, welcome, address, shellquote.Word(settings), incident.Format("15:04"))
 	})
 }
 
