@@ -36,3 +36,9 @@ func (l *Log) SetMaxPacket(bytes int) { l.maxPacket = bytes }
 
 // SetTimeout changes Options.Timeout of a log that is idle.
 func (l *Log) SetTimeout(timeout time.Duration) { l.core.Timeout = timeout }
+
+// For TestSnapshotDuringFirstStart.
+var (
+	CheckUnused = checkUnused
+	FirstSteps  = migrations[0]
+)

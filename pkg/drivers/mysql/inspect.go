@@ -61,10 +61,7 @@ func openSnapshot(ctx context.Context, url string, logger *logrus.Entry) (conn, 
 			}
 		}
 		if err == nil {
-			err = checkNoRecords(ctx, c.my)
-		}
-		if err == nil {
-			err = checkWholeCopy(ctx, c.my)
+			err = checkUnused(ctx, c.my)
 		}
 		c.close()
 	}
@@ -72,6 +69,18 @@ func openSnapshot(ctx context.Context, url string, logger *logrus.Entry) (conn, 
 		err = ErrNoData
 	}
 	return conn{}, errors.Join(fmt.Errorf("inspect %s: %w", set, classify(err)), l.Close())
+}
+
+// checkUnused ends a snapshot in which the database has no version, and fails if it has a part of a dump.
+func checkUnused(ctx context.Context, c *sql.Conn) error {
+	if err := checkNoRecords(ctx, c); err != nil {
+		return err
+	}
+	// The list of tables is always current. Beside a first start, the snapshot would show those tables without their head.
+	if _, err := c.ExecContext(ctx, "ROLLBACK"); err != nil {
+		return err
+	}
+	return checkWholeCopy(ctx, c)
 }
 
 // checkNoRecords returns errNoVersion if a database without a version has records.
