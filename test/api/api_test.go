@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "0fae28b17a9a5dec47be74dac7148c0d23267216"
+const released = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it

@@ -216,7 +216,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "0fae28b17a9a5dec47be74dac7148c0d23267216"
+const released = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
