@@ -3,13 +3,16 @@ package config
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mattn/go-isatty"
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/outbox"
 )
 
 // Log configures the level, format and destinations of the log.
@@ -41,24 +44,27 @@ func (l Log) validate() error {
 }
 
 // Open returns the logger. It appends to log files, and reopen opens them again after a
-// rotation.
+// rotation. An output that blocks loses lines, and holds up neither the caller nor other outputs.
 func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
-	out := new(outputs)
+	var outputs []io.Writer
+	var files []*logFile
 	terminal := len(l.Outputs) > 0
 	for _, path := range l.Outputs {
 		switch path {
 		case "stderr", "default", "systemd/journal": // the journal has a service's stderr
-			out.all = append(out.all, output{os.Stderr, ""})
+			outputs = append(outputs, os.Stderr)
 			terminal = terminal && isatty.IsTerminal(os.Stderr.Fd())
 		case "stdout":
-			out.all = append(out.all, output{os.Stdout, ""})
+			outputs = append(outputs, os.Stdout)
 			terminal = terminal && isatty.IsTerminal(os.Stdout.Fd())
 		default:
 			f, err := openLogFile(path)
 			if err != nil {
 				return nil, nil, Usagef("%s", err)
 			}
-			out.all = append(out.all, output{f, path})
+			file := new(logFile)
+			file.Store(f)
+			outputs, files = append(outputs, file), append(files, file)
 			terminal = false
 		}
 	}
@@ -68,7 +74,7 @@ func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 	}
 	logger = logrus.New()
 	logger.SetLevel(level)
-	logger.SetOutput(out)
+	outbox.SetOutputs(logger, outputs...)
 	if l.Format == "json" || l.Format == "auto" && !terminal {
 		logger.SetFormatter(jsonFormatter{})
 	} else {
@@ -77,7 +83,7 @@ func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 			ForceColors: terminal, DisableColors: !terminal, // the library cannot tell by outputs
 		})
 	}
-	return logger, out.reopen, nil
+	return logger, func() error { return reopenLogFiles(files) }, nil
 }
 
 func openLogFile(path string) (*os.File, error) {
@@ -88,49 +94,28 @@ func openLogFile(path string) (*os.File, error) {
 	return f, nil
 }
 
-// outputs writes to every destination of the log, even if some of them fail.
-type outputs struct {
-	mu  sync.Mutex
-	all []output // mu
-}
+// logFile can be reopened while a write to it blocks.
+type logFile struct{ atomic.Pointer[os.File] }
 
-type output struct {
-	*os.File
-	path string // empty: a stream that the process was given
-}
-
-// Write implements io.Writer. It fails only if every destination does.
-func (o *outputs) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	var errs []error
-	for _, out := range o.all {
-		if _, err := out.Write(p); err != nil {
-			errs = append(errs, err)
+// Write implements io.Writer.
+func (f *logFile) Write(p []byte) (int, error) {
+	for {
+		if n, err := f.Load().Write(p); !errors.Is(err, os.ErrClosed) {
+			return n, err
 		}
 	}
-	if len(errs) == len(o.all) {
-		return 0, errors.Join(errs...)
-	}
-	return len(p), nil
 }
 
-// reopen opens the log files again. If that fails, the old file stays in use.
-func (o *outputs) reopen() error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+// reopenLogFiles opens the files again. If that fails, the old file stays in use.
+func reopenLogFiles(files []*logFile) error {
 	var errs []error
-	for i, out := range o.all {
-		if out.path == "" {
-			continue
-		}
-		f, err := openLogFile(out.path)
+	for _, file := range files {
+		f, err := openLogFile(file.Load().Name())
 		if err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		_ = out.Close()
-		o.all[i].File = f
+		_ = file.Swap(f).Close()
 	}
 	return errors.Join(errs...)
 }

@@ -107,7 +107,8 @@
 //		log.Fatal(err)
 //	}
 //
-// The server logs to logrus's standard logger, unless Config.Logger is another.
+// The server logs to logrus's standard logger, unless Config.Logger is another. If that logger
+// blocks, the server queues its lines, and then drops the oldest.
 //
 // # How it works
 //

@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -14,6 +15,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/health"
@@ -42,6 +44,7 @@ type Server struct {
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
 	traces    *traces          // nil: none are exported
+	release   func() error     // if not nil, it is called after the shutdown
 
 	mux, metricsMux *listen.Mux  // of the client and of the metrics URLs
 	http, metrics   *http.Server // what they take for HTTP
@@ -62,14 +65,23 @@ type Server struct {
 // listen.ErrInUse, eventlog.ErrLocked if another keelson has the data, or
 // another that says why the data cannot be served.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
+	log, flushLog := outbox.Relay(cmp.Or(cfg.Logger, logrus.NewEntry(logrus.StandardLogger())))
+	cfg.Logger = log
+	begin := launch
 	if cfg.Kine != nil {
-		return startOnKine(ctx, cfg)
+		begin = startOnKine
 	}
-	s, err := launch(ctx, cfg)
-	if err == nil {
-		go s.supervise(ctx, nil)
+	s, err := begin(ctx, cfg)
+	if err != nil {
+		flushLog()
+		return nil, err
 	}
-	return s, err
+	go func() {
+		s.supervise(ctx)
+		flushLog()
+		close(s.done)
+	}()
+	return s, nil
 }
 
 // launch returns a running server, which the caller supervises.
@@ -197,9 +209,8 @@ func deriveID(parts ...string) uint64 {
 	return max(1, binary.BigEndian.Uint64(sum[:8]))
 }
 
-// supervise ends the server when it must end, and then calls release unless it is nil.
-func (s *Server) supervise(ctx context.Context, release func() error) {
-	defer close(s.done)
+// supervise ends the server when it must end.
+func (s *Server) supervise(ctx context.Context) {
 	var err error
 	select {
 	case <-ctx.Done():
@@ -211,8 +222,9 @@ func (s *Server) supervise(ctx context.Context, release func() error) {
 	if err != nil && !errors.Is(stopErr, err) {
 		stopErr = errors.Join(err, stopErr)
 	}
-	if s.err = stopErr; release != nil {
-		s.err = errors.Join(s.err, release())
+	s.err = stopErr
+	if s.release != nil {
+		s.err = errors.Join(s.err, s.release())
 	}
 }
 

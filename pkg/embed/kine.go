@@ -92,7 +92,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, errors.Join(err, s.shutdown(), kine.Close())
 	}
 	s.untilShutdown(func(ctx context.Context) { s.fail(takeover.Watch(ctx, log, kine)) })
-	go s.supervise(ctx, kine.Close)
+	s.release = kine.Close
 	return s, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.etcd.io/etcd/pkg/v3/runtime"
 
+	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -34,6 +35,10 @@ func newRegistry(b *backend) *prometheus.Registry {
 		Namespace: "keelson", Name: "reopens_total",
 		Help: "Times that the server reopened its data while running, for example after a restore. The log gives the reason.",
 	}, func() float64 { return float64(b.reopened.Load()) }))
+	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Namespace: "keelson", Name: "log_dropped_lines_total",
+		Help: "Log lines that were dropped because an output was blocked, too slow or failing.",
+	}, func() float64 { return float64(outbox.DroppedLines()) }))
 	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "keelson", Name: "damaged_values",
 		Help: "Damaged values that reads have found since the server started, and that are not yet compacted.",

@@ -303,6 +303,8 @@ func TestTracesWithTLS(t *testing.T) {
 func TestTracesWithoutCollector(t *testing.T) {
 	tier.Gate(t)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "1")
+	t.Setenv("OTEL_BSP_MAX_QUEUE_SIZE", "1") // so that the requests overflow it
+	t.Setenv("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "1")
 	for _, c := range []struct {
 		name, timeout string
 		silent        bool

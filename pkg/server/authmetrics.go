@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -17,9 +18,16 @@ import (
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
-// metricsHandlerFor serves the metrics of g.
+// scrapeTimeout limits how long a scraper that does not read keeps its copy of the metrics in memory.
+const scrapeTimeout = time.Minute
+
+// metricsHandlerFor serves the metrics of g. It gathers them before it writes, so no collector waits for the scraper.
 func (s *Server) metricsHandlerFor(g prometheus.Gatherer) http.Handler {
-	return promhttp.HandlerFor(g, promhttp.HandlerOpts{Registry: s.cfg.Registry})
+	handler := promhttp.HandlerFor(g, promhttp.HandlerOpts{Registry: s.cfg.Registry})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(scrapeTimeout)) // a host's writer may have no deadlines
+		handler.ServeHTTP(w, r)
+	})
 }
 
 // serveClientMetrics serves /metrics where every client can reach it. Metrics that name

@@ -1,6 +1,8 @@
 package serve
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
@@ -17,6 +19,18 @@ func TestGRPCLog(t *testing.T) {
 	entries := hook.AllEntries()
 	if len(entries) != 1 || entries[0].Level != logrus.WarnLevel || entries[0].Message != "grpc: Failed to decode request: unexpected EOF" {
 		t.Errorf("logged: %v", entries)
+	}
+}
+
+func TestDefaultLogs(t *testing.T) {
+	logger, text := logrus.New(), new(strings.Builder)
+	logger.SetOutput(text)
+	redirectDefaultLogs(logrus.NewEntry(logger))
+	defer redirectDefaultLogs(logrus.NewEntry(logrus.New()))
+	slog.Error("from a library")
+	logrus.Warn("from a library")
+	if strings.Count(text.String(), "from a library") != 2 {
+		t.Errorf("logged: %s", text)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	stdlog "log"
 	_ "net/http/pprof" // for --enable-pprof; package embed must not register it in its host
 	"os"
 	"os/signal"
@@ -16,6 +17,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -45,8 +47,10 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	if err != nil {
 		return err
 	}
+	defer outbox.FlushLog(logger)
 	log := logrus.NewEntry(logger)
 	redirectGRPCLog(log)
+	redirectDefaultLogs(log)
 	logStart(log, &c.Server)
 	if len(c.FromEtcd) > 0 {
 		log.WithField("variables", strings.Join(c.FromEtcd, ",")).Info("using etcd's environment variables")
@@ -108,6 +112,22 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	}
 	log.Info("stopped")
 	return nil
+}
+
+// redirectDefaultLogs keeps libraries from writing to stderr, which may block. log/slog writes to package log.
+func redirectDefaultLogs(log *logrus.Entry) {
+	stdlog.SetFlags(0)
+	stdlog.SetOutput(warnings{log})
+	logrus.SetFormatter(log.Logger.Formatter)
+	logrus.SetOutput(log.Logger.Out)
+}
+
+// warnings logs each write as a warning.
+type warnings struct{ log *logrus.Entry }
+
+func (w warnings) Write(line []byte) (int, error) {
+	w.log.Warn(strings.TrimSpace(string(line)))
+	return len(line), nil
 }
 
 // logStart writes the first line of the log.

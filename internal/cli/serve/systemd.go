@@ -10,6 +10,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -55,11 +56,18 @@ func notifyReady(ctx context.Context, log *logrus.Entry, server *embed.Server) {
 	}
 }
 
+// notifications wait here while systemd does not read its socket. A timeout would lose READY=1.
+var notifications outbox.Queue
+
 // notify sends state to systemd, if systemd listens.
 func notify(log *logrus.Entry, state string) {
-	if _, err := daemon.SdNotify(false, state); err != nil {
-		log.WithError(err).Warn("cannot notify systemd")
-	}
+	notifications.Send(len(state), func() error {
+		_, err := daemon.SdNotify(false, state)
+		if err != nil {
+			log.WithError(err).Warn("cannot notify systemd")
+		}
+		return err
+	})
 }
 
 // notifyReloading tells systemd that a reload has started, and done that it has finished.
