@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -111,4 +113,96 @@ func TestReleasedSnapshots(t *testing.T) {
 			t.Fatalf("after loss %d: %v, %v", i+1, got, err)
 		}
 	}
+}
+
+// withPurge is the first release with purges, gaps in the history, and baselines for detecting rollbacks.
+const withPurge = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
+
+// runProgram runs a command of the server's current version.
+func runProgram(t *testing.T, s *harness.Server, args ...string) {
+	t.Helper()
+	if out, err := exec.Command(s.Program, args...).CombinedOutput(); err != nil {
+		t.Fatalf("keelson %s: %v\n%s", args, err, out)
+	}
+}
+
+// TestReleasedPurgeAndGap opens a history that this release has purged, and then continued across a restore.
+// The checkout's restore of a snapshot with the purged value shows that it still understands the purge record.
+func TestReleasedPurgeAndGap(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, datastore := range datastores {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			released, url, dir := harness.ReleasedBinary(t, withPurge), datastore(t), harness.TempDir(t)
+			s := harness.StartProgram(t, harness.Keelson, released, "--datastore", url, "--history-retention=1h")
+			c, from := faults.NewClient(t, s.Endpoint), "--from="+s.Endpoint
+			restore := func(file string) {
+				testaid.Must(t, s.Stop())
+				runProgram(t, s, "restore", dir+file, "--yes", "--datastore="+url, "--data-dir="+s.Dir+"/data")
+				s.Restart()
+			}
+			l := writeLeak(t, c)
+			runProgram(t, s, "snapshot", "save", dir+"/leaked.db", "--endpoints="+s.Endpoint)
+			runProgram(t, s, "purge", "/secret", "--yes", from)
+			last := putValue(t, c, "/other", "before the gap")
+			runProgram(t, s, "snapshot", "save", dir+"/purged.db", "--endpoints="+s.Endpoint)
+			restore("/purged.db")
+
+			for _, s.Program = range []string{harness.KeelsonBinary(t), released, harness.KeelsonBinary(t)} {
+				_, err := c.Compact(t.Context(), putValue(t, c, "/other", "after the gap"), clientv3.WithCompactPhysical())
+				testaid.Must(t, err)
+				testaid.Must(t, s.Stop())
+				s.Restart()
+				l.gone(t, s)
+				says(t, 0, "log /other "+from, "gap: ")
+				says(t, 0, fmt.Sprintf("get /other --revision=%d %s", last, from), "before the gap")
+				says(t, 1, fmt.Sprintf("get /other --revision=%d %s", last+9, from), "for the state before the gap")
+			}
+			restore("/leaked.db")
+			says(t, 1, fmt.Sprintf("get /secret --revision=%d %s", l.revisions[2], from), "/secret is left out")
+		})
+	}
+}
+
+// TestReleasedBaseline: this release starts on old data while its snapshots are unreadable, and writes beyond
+// their revision. Only the baseline that it has stored tells the checkout of the rollback.
+func TestReleasedBaseline(t *testing.T) {
+	t.Parallel()
+	dir := harness.TempDir(t)
+	snapshots := dir + "/snapshots"
+	testaid.Must(t, os.Mkdir(snapshots, 0o700))
+	s := harness.StartProgram(t, harness.Keelson, harness.ReleasedBinary(t, withPurge),
+		"--datastore", "sqlite", "--snapshot-schedule=@every 1s", "--snapshot-dir="+snapshots)
+	c, data := faults.NewClient(t, s.Endpoint), s.Dir+"/data"
+	saveAndStop := func() {
+		revision := putValue(t, c, "/key", "saved")
+		harness.Eventually(t, "a snapshot", func() bool {
+			files, _ := filepath.Glob(fmt.Sprintf("%s/keelson-*-%d-*.db", snapshots, revision))
+			return len(files) > 0
+		})
+		testaid.Must(t, s.Stop())
+	}
+	saveAndStop()
+	testaid.Must(t, os.CopyFS(dir+"/old", os.DirFS(data)))
+	s.Restart()
+	saveAndStop()
+
+	testaid.Must(t, os.RemoveAll(data))
+	testaid.Must(t, os.Rename(dir+"/old", data))
+	testaid.Must(t, os.Rename(snapshots, dir+"/away"))
+	testaid.Must(t, os.WriteFile(snapshots, nil, 0o600))
+	s.Restart()
+	for range 10 {
+		putValue(t, c, "/key", "diverged")
+	}
+	s.Kill()
+	testaid.Must(t, os.Remove(snapshots))
+	testaid.Must(t, os.Rename(dir+"/away", snapshots))
+	s.Program = harness.KeelsonBinary(t)
+	s.Restart()
+	harness.Eventually(t, "status reports the rollback", func() bool {
+		out, _ := exec.Command(s.Program, "status", "--endpoints="+s.Endpoint).Output() // it reports a problem
+		return bytes.Contains(out, []byte("rolled back"))
+	})
 }
