@@ -101,7 +101,7 @@ func runEdge(ctx context.Context, s settings) (err error) {
 	window := cmp.Or(s.window, 10*time.Minute)
 	// Costs that occur once must not be scaled to a day: the controllers' first writes, the first snapshot, and
 	// the first pass through keelson's sparse journal.
-	sleep(ctx, min(window, 90*time.Second))
+	systems.Sleep(ctx, min(window, 90*time.Second))
 	results := make([]edgeResult, len(planes))
 	sideBySide := func(what string, measure func(*controlPlane, *edgeResult) error) error {
 		progress(what)

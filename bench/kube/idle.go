@@ -58,7 +58,7 @@ func (p *controlPlane) idle(ctx context.Context, window time.Duration, r *edgeRe
 	began, seconds := before.at, max(int(window.Seconds()), 2)
 	lastCompaction := seconds - seconds/10 // its work falls into the window
 	for second := 1; second <= seconds && ctx.Err() == nil; second++ {
-		sleep(ctx, time.Until(began.Add(time.Duration(second)*time.Second)))
+		systems.Sleep(ctx, time.Until(began.Add(time.Duration(second)*time.Second)))
 		if (lastCompaction-second)%compactionSeconds == 0 {
 			if _, err := p.revision(ctx, true); err != nil {
 				return fmt.Errorf("compact: %w", err)
@@ -96,7 +96,7 @@ func (p *controlPlane) stall(ctx context.Context, r *edgeResult) error {
 	defer cancel()
 	delayed := make(chan error)
 	go func() { delayed <- p.server.DelaySyncs(stalled, syncDelay) }()
-	sleep(stalled, 5*time.Second)
+	systems.Sleep(stalled, 5*time.Second)
 	began, write := time.Now(), "gets an error"
 	if p.api.create(ctx, configMaps, "during") == nil {
 		write = fmt.Sprintf("takes %.1f s", time.Since(began).Seconds())
@@ -104,7 +104,7 @@ func (p *controlPlane) stall(ctx context.Context, r *edgeResult) error {
 	if err := <-delayed; err != nil {
 		return err
 	}
-	sleep(ctx, 5*time.Second) // a controller that has just lost its lease exits
+	systems.Sleep(ctx, 5*time.Second) // a controller that has just lost its lease exits
 	if err := p.api.create(ctx, configMaps, "after"); err != nil {
 		return fmt.Errorf("after the stall: %w", err)
 	}

@@ -122,7 +122,7 @@ func (p *controlPlane) startHeartbeats(ctx context.Context) error {
 			return err
 		}
 		p.running.Go(func() {
-			for ; ctx.Err() == nil; sleep(ctx, h.every) {
+			for ; ctx.Err() == nil; systems.Sleep(ctx, h.every) {
 				patch := fmt.Sprintf(h.patch, time.Now().UTC().Format("2006-01-02T15:04:05.000000Z"))
 				if _, err := p.api.call(ctx, http.MethodPatch, h.collection+"/"+h.name+h.subresource, patch); err != nil {
 					p.missed.CompareAndSwap(nil, &err)
@@ -160,12 +160,4 @@ func (p *controlPlane) revision(ctx context.Context, compact bool) (int64, error
 		_, err = c.Compact(ctx, now.Header.Revision)
 	}
 	return now.Header.Revision, err
-}
-
-// sleep returns early if ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

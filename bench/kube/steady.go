@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/bench/internal/report"
+	"github.com/keelson-io/keelson/bench/internal/systems"
 	"github.com/keelson-io/keelson/bench/internal/workload"
 )
 
@@ -60,7 +61,7 @@ func (p *controlPlane) steady(ctx context.Context, rate float64, window time.Dur
 	if err != nil {
 		return "", err
 	}
-	sleep(ctx, min(window/10, time.Minute)) // until the writes that the creation has postponed are done
+	systems.Sleep(ctx, min(window/10, time.Minute)) // until the writes that the creation has postponed are done
 	before, err := p.count(ctx)
 	if err != nil {
 		return "", err

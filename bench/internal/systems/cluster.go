@@ -18,6 +18,7 @@ import (
 type node struct {
 	name         string
 	client, peer string // URLs
+	listen       string // the URL to which peer leads
 	initial      string // the value of --initial-cluster
 	state        string // the value of --initial-cluster-state
 }
@@ -55,7 +56,7 @@ func clusterArgs(p place) []string {
 	return []string{
 		"--name", n.name, "--data-dir", p.data,
 		"--listen-client-urls", n.client, "--advertise-client-urls", n.client,
-		"--listen-peer-urls", n.peer, "--initial-advertise-peer-urls", n.peer,
+		"--listen-peer-urls", n.listen, "--initial-advertise-peer-urls", n.peer,
 		"--initial-cluster", n.initial, "--initial-cluster-state", n.state,
 		"--heartbeat-interval", heartbeat, "--election-timeout", election,
 		"--quota-backend-bytes", fmt.Sprint(quota),
@@ -64,7 +65,7 @@ func clusterArgs(p place) []string {
 
 // nodePlaces returns the places of a cluster's nodes. Their addresses depend on the id of
 // this process, so that two runs do not collide.
-func (s *Server) nodePlaces(data string) (places []place) {
+func (s *Server) nodePlaces(data string, networks []namespace) (places []place, _ error) {
 	pid := os.Getpid()
 	network := fmt.Sprintf("127.%d.%d.", 64+pid>>8&63, pid&255)
 	var initial []string
@@ -74,13 +75,24 @@ func (s *Server) nodePlaces(data string) (places []place) {
 			client: fmt.Sprintf("http://%s%d:%d", network, i+1, s.port),
 			peer:   fmt.Sprintf("http://%s%d:%d", network, i+1, s.port+1),
 		}
+		if s.isolated {
+			n.client, n.peer = "unix://"+filepath.Join(s.Dir, n.name+".sock"), "http://"+isolatedAddress(i)+":2380"
+		}
+		n.listen = n.peer
+		if s.delay > 0 {
+			near, err := s.addProxy("127.0.0.1:0", strings.TrimPrefix(n.listen, "http://"), s.delay/2, s.delay/2)
+			if err != nil {
+				return nil, err
+			}
+			n.peer = "http://" + near
+		}
 		initial = append(initial, n.name+"="+n.peer)
-		places = append(places, place{data: filepath.Join(data, n.name), node: n})
+		places = append(places, place{data: filepath.Join(data, n.name), node: n, network: networks[i]})
 	}
 	for _, p := range places {
 		p.node.initial = strings.Join(initial, ",")
 	}
-	return places
+	return places, nil
 }
 
 // NodeClient opens a connection to some nodes of a cluster.
@@ -99,7 +111,9 @@ func (s *Server) NodeURLs(i int) (client, peer string) {
 }
 
 // KillNode ends node i with SIGKILL.
-func (s *Server) KillNode(i int) error {
+func (s *Server) KillNode(i int) error { return s.endNode(i, syscall.SIGKILL) }
+
+func (s *Server) endNode(i int, signal syscall.Signal) error {
 	p := s.processes[i]
 	u, err := ReadUsage(p.cmd.Process.Pid)
 	if err != nil {
@@ -109,7 +123,7 @@ func (s *Server) KillNode(i int) error {
 	s.gone.CPU += u.CPU
 	s.gone.Written += u.Written
 	s.gone.Read += u.Read
-	err = p.cmd.Process.Signal(syscall.SIGKILL)
+	err = p.cmd.Process.Signal(signal)
 	<-p.done
 	return err
 }

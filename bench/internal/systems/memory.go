@@ -62,15 +62,20 @@ func (s *Server) WatchMemory() (peak func() Memory) {
 
 // newMemoryGroup creates a cgroup, version 1 or 2, with a limit that includes the page cache.
 func newMemoryGroup(limit int64) (dir string, err error) {
+	return newGroup("memory", "limit_in_bytes", limit)
+}
+
+// newGroup creates a cgroup with one limit. setting is its name in version 1.
+func newGroup(controller, setting string, limit int64) (dir string, err error) {
 	for _, version := range []struct{ root, file string }{
-		{"/sys/fs/cgroup/memory", "memory.limit_in_bytes"},
-		{"/sys/fs/cgroup", "memory.max"},
+		{"/sys/fs/cgroup/" + controller, controller + "." + setting},
+		{"/sys/fs/cgroup", controller + ".max"},
 	} {
 		if dir, err = os.MkdirTemp(version.root, "keelson-bench-"); err != nil {
 			continue
 		}
 		file := filepath.Join(dir, version.file)
-		if _, err = os.Stat(file); err == nil { // it is missing without the memory controller
+		if _, err = os.Stat(file); err == nil { // it is missing without the controller
 			err = os.WriteFile(file, []byte(strconv.FormatInt(limit, 10)), 0)
 		}
 		if err == nil {
@@ -78,7 +83,7 @@ func newMemoryGroup(limit int64) (dir string, err error) {
 		}
 		_ = os.Remove(dir)
 	}
-	return "", fmt.Errorf("a memory limit needs root and the memory controller of cgroups: %w", err)
+	return "", fmt.Errorf("a limit needs root and the %s controller of cgroups: %w", controller, err)
 }
 
 // Evict drops the files below dir from the page cache.

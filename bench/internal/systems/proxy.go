@@ -6,19 +6,19 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// proxy connects a server to its database and makes each round trip longer: every
-// answer arrives later by the delay, however many are on their way. The whole delay is
-// added to the answers, which takes half as many timers.
+// proxy connects a server to its database or its peer. Every message arrives later by the
+// delay of its direction, however many are on their way.
 type proxy struct {
-	listener net.Listener
-	target   string
-	delay    time.Duration
+	listener                  net.Listener
+	target                    string
+	requestDelay, answerDelay time.Duration
 
 	mu     sync.Mutex
 	conns  map[net.Conn]bool // open connections; nil when closed
@@ -26,12 +26,12 @@ type proxy struct {
 }
 
 // startProxy listens at address, and forwards connections to target.
-func startProxy(network, address, target string, delay time.Duration) (*proxy, error) {
-	l, err := net.Listen(network, address)
+func startProxy(address, target string, requestDelay, answerDelay time.Duration) (*proxy, error) {
+	l, err := net.Listen(networkOf(address), address)
 	if err != nil {
 		return nil, err
 	}
-	p := &proxy{listener: l, target: target, delay: delay, conns: map[net.Conn]bool{}}
+	p := &proxy{listener: l, target: target, requestDelay: requestDelay, answerDelay: answerDelay, conns: map[net.Conn]bool{}}
 	p.copies.Go(p.accept)
 	return p, nil
 }
@@ -57,7 +57,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			continue
 		}
-		server, err := net.Dial(p.listener.Addr().Network(), p.target)
+		server, err := net.Dial(networkOf(p.target), p.target)
 		if err != nil {
 			_ = client.Close()
 			continue
@@ -66,18 +66,30 @@ func (p *proxy) accept() {
 			return
 		}
 		var both sync.WaitGroup
-		both.Go(func() { _, _ = io.Copy(server, client); closeWrite(server) })
-		both.Go(func() {
-			defer closeWrite(client)
-			if timer, err := newTimer(); err == nil { // else the client sees the connection fail
-				defer timer.Close()
-				copyLater(client, server, p.delay, timer.sleep)
-			}
-		})
+		both.Go(func() { forward(server, client, p.requestDelay) })
+		both.Go(func() { forward(client, server, p.answerDelay) })
 		p.copies.Go(func() {
 			both.Wait()
 			p.remove(client, server)
 		})
+	}
+}
+
+// networkOf tells the path of a socket from a host:port.
+func networkOf(address string) string {
+	if strings.Contains(address, "/") {
+		return "unix"
+	}
+	return "tcp"
+}
+
+func forward(to, from net.Conn, delay time.Duration) {
+	defer closeWrite(to)
+	if delay == 0 {
+		_, _ = io.Copy(to, from)
+	} else if timer, err := newTimer(); err == nil { // else the client sees the connection fail
+		defer timer.Close()
+		copyLater(to, from, delay, timer.sleep)
 	}
 }
 

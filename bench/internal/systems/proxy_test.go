@@ -45,7 +45,7 @@ func TestProxyDelaysAnswers(t *testing.T) {
 			}()
 		}
 	}()
-	p, err := startProxy("unix", filepath.Join(t.TempDir(), "p"), l.Addr().String(), delay)
+	p, err := startProxy(filepath.Join(t.TempDir(), "p"), l.Addr().String(), delay/2, delay/2)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,7 +39,8 @@ type Server struct {
 	dialed    atomic.Int64 // spreads the clients over the processes
 	gone      Usage        // of the processes that KillNode has ended
 	database  database     // or nil
-	proxy     *proxy       // or nil
+	router    namespace    // connects the processes of an isolated system
+	closers   []func()     // release proxies, namespaces and the like after the processes have ended
 }
 
 // database is the database server that some systems use.
@@ -51,6 +53,7 @@ type database interface {
 type process struct {
 	cmd      *exec.Cmd
 	endpoint string
+	log      *logPipe      // nil unless the system is isolated
 	done     chan struct{} // closed when it has ended
 	killed   atomic.Bool   // its end is expected
 }
@@ -69,6 +72,7 @@ func (s System) Start(ctx context.Context, program, dir string, pprof bool) (*Se
 	srv := &Server{System: s, Dir: dir, program: program, pprof: pprof, ended: make(chan struct{})}
 	var err error
 	if srv.places, err = srv.startBelow(ctx, data); err != nil {
+		srv.stopBelow(syscall.SIGQUIT)
 		return nil, err
 	}
 	began := time.Now()
@@ -107,9 +111,13 @@ func (s *Server) startAll(ctx context.Context) error {
 // files of its processes.
 func (s *Server) startBelow(ctx context.Context, data string) (places []place, err error) {
 	first := place{data: data, socket: filepath.Join(s.Dir, "client.sock"), postgres: postgresDir(data)}
+	networks, err := s.startNetworks(max(s.Nodes, s.instances, 1))
+	if err != nil {
+		return nil, err
+	}
 	switch {
 	case s.Nodes > 0:
-		return s.nodePlaces(data), nil
+		return s.nodePlaces(data, networks)
 	case s.tenants > 0:
 		return s.tenantPlaces(ctx, first)
 	case s.mariadb:
@@ -118,27 +126,31 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 		s.database, err = startMariaDB(ctx, dir, filepath.Join(s.Dir, "log-mariadb"))
 	case s.postgres == nil:
 		return []place{first}, nil
-	case s.delay > 0:
+	case s.delay > 0 || s.isolated:
 		s.database, first.postgres, err = startManagedPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	default:
 		s.database, err = startPostgres(ctx, first.postgres, postgresPort, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
 	}
 	if err != nil {
+		s.database = nil // it holds a nil pointer
 		return nil, err
 	}
-	if s.delay > 0 {
-		network, near, target := "tcp", "127.0.0.1:0", &first.postgres
+	if s.delay > 0 || s.isolated {
+		near, target := "127.0.0.1:0", &first.postgres
 		if s.mariadb {
-			network, near, target = "unix", filepath.Join(s.Dir, "proxy.sock"), &first.mariadb
+			near, target = filepath.Join(s.Dir, "proxy.sock"), &first.mariadb
 		}
-		if s.proxy, err = startProxy(network, near, *target, s.delay); err != nil {
-			s.stopBelow(syscall.SIGQUIT)
+		if s.isolated {
+			near = routerAddress + ":0"
+		}
+		// Delaying only the answers takes half as many timers.
+		if *target, err = s.addProxy(near, *target, 0, s.delay); err != nil {
 			return nil, err
 		}
-		*target = s.proxy.listener.Addr().String()
 	}
-	for i := range max(s.instances, 1) {
+	for i, network := range networks {
 		p := first
+		p.network = network
 		if i > 0 {
 			p.data = filepath.Join(data, fmt.Sprint("instance", i))
 			p.socket = filepath.Join(s.Dir, fmt.Sprintf("client%d.sock", i))
@@ -146,6 +158,18 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 		places = append(places, p)
 	}
 	return places, nil
+}
+
+// addProxy returns the address of a proxy that ends with the server.
+func (s *Server) addProxy(address, target string, requestDelay, answerDelay time.Duration) (bound string, err error) {
+	err = s.router.do(func() error {
+		p, err := startProxy(address, target, requestDelay, answerDelay)
+		if err == nil {
+			s.closers, bound = append(s.closers, p.close), p.listener.Addr().String()
+		}
+		return err
+	})
+	return bound, err
 }
 
 // startProcess starts a process without waiting until it is ready.
@@ -163,11 +187,14 @@ func (s *Server) startProcess(p place) (*process, error) {
 		args = append(args, "--enable-pprof")
 	}
 	cmd, group := exec.Command(s.program, args...), ""
+	if s.syncDelay > 0 { // -D keeps the process ID, and seccomp spares the other system calls
+		cmd = exec.Command("strace", slices.Concat(straceArgs(s.syncDelay), []string{"-D", "--seccomp-bpf"}, cmd.Args)...)
+	}
 	if s.Limit > 0 {
 		if group, err = newMemoryGroup(s.Limit); err != nil {
 			return nil, err
 		}
-		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group, s.program}, args...)...)
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, group}, cmd.Args...)...)
 	}
 	started := &process{cmd: cmd, endpoint: "unix://" + p.socket, done: make(chan struct{})}
 	if p.node != nil {
@@ -177,8 +204,15 @@ func (s *Server) startProcess(p place) (*process, error) {
 	}
 	started.cmd.Dir = p.data // kine's default database is relative to the working directory
 	started.cmd.Stdout, started.cmd.Stderr = log, log
+	if s.isolated {
+		if started.log, err = newLogPipe(log.Name()); err != nil {
+			return nil, err
+		}
+		s.closers = append(s.closers, started.log.close)
+		cmd.Stdout, cmd.Stderr = started.log.w, started.log.w
+	}
 	started.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := startWithSlack(cmd, s.slack); err != nil {
+	if err := p.network.do(func() error { return startWithSlack(cmd, s.slack) }); err != nil {
 		_ = os.Remove(group)
 		return nil, err
 	}
@@ -351,9 +385,10 @@ func (s *Server) Kill() {
 }
 
 func (s *Server) stopBelow(signal syscall.Signal) {
-	if s.proxy != nil {
-		s.proxy.close()
+	for _, release := range s.closers {
+		release()
 	}
+	s.closers = nil
 	if s.database != nil {
 		s.database.stop(signal)
 	}

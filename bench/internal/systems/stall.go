@@ -11,9 +11,17 @@ import (
 
 // DelaySyncs makes each sync of the server's processes take longer, until ctx ends. It needs strace.
 func (s *Server) DelaySyncs(ctx context.Context, delay time.Duration) error {
+	return delaySyncs(ctx, delay, s.processes...)
+}
+
+func straceArgs(delay time.Duration) []string {
 	const calls = "fsync,fdatasync,syncfs,sync_file_range,msync"
-	args := []string{"-f", "-e", "trace=" + calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds())}
-	for _, p := range s.processes {
+	return []string{"-f", "-o", "/dev/null", "-e", "trace=" + calls, "-e", fmt.Sprintf("inject=%s:delay_enter=%d", calls, delay.Microseconds())}
+}
+
+func delaySyncs(ctx context.Context, delay time.Duration, processes ...*process) error {
+	args := straceArgs(delay)
+	for _, p := range processes {
 		args = append(args, "-p", fmt.Sprint(p.cmd.Process.Pid))
 	}
 	cmd := exec.CommandContext(ctx, "strace", args...) // when it is killed, the kernel resumes the delayed calls

@@ -36,7 +36,9 @@ type System struct {
 	tenants int // number of processes with separate data: see PerTenant
 
 	instances int           // that share a database, over which the clients are spread; 0 means 1
-	delay     time.Duration // added to each round trip to the database
+	delay     time.Duration // added to each round trip to the database, or between nodes
+	syncDelay time.Duration // added to each sync
+	isolated  bool          // each process has its own network, and logs to a pipe
 
 	program string
 	slack   time.Duration // timer slack to inherit; 0: the kernel's default
@@ -59,10 +61,11 @@ type onPostgres struct {
 type place struct {
 	data     string // directory
 	socket   string
-	postgres string // PostgreSQL's host:port, or the directory of its socket
-	mariadb  string // MariaDB's socket
-	node     *node  // of a cluster, or nil
-	tenant   string // ends the name of a tenant's own database
+	postgres string    // PostgreSQL's host:port, or the directory of its socket
+	mariadb  string    // MariaDB's host:port, or its socket
+	node     *node     // of a cluster, or nil
+	tenant   string    // ends the name of a tenant's own database
+	network  namespace // the zero value: that of this program
 }
 
 // DataFile has the description of the data for a system that stores nothing.
@@ -190,7 +193,8 @@ var onMariaDB = []System{
 		Doc: "kine " + KineVersion + " on MariaDB; CPU time and bytes include MariaDB's, memory does not",
 		args: func(p place) []string {
 			return []string{
-				"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0", "--endpoint", "mysql://" + mariadbUser + "@unix(" + p.mariadb + ")/kine",
+				"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0",
+				"--endpoint", "mysql://" + mariadbUser + "@" + networkOf(p.mariadb) + "(" + p.mariadb + ")/kine",
 				// Without a limit, kine opens more than the 151 connections that MariaDB
 				// accepts, and fails.
 				"--datastore-max-open-connections", "90",
@@ -201,6 +205,9 @@ var onMariaDB = []System{
 		Name: "keelson-my", Base: "kine-my", Bulk: true, Pprof: true, program: "keelson", mariadb: true,
 		Doc: "keelson on MariaDB; CPU time and bytes include MariaDB's, memory does not",
 		args: func(p place) []string {
+			if networkOf(p.mariadb) == "tcp" {
+				return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@"+p.mariadb+"/keelson")
+			}
 			return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@/keelson?socket="+p.mariadb)
 		},
 	},

@@ -14,3 +14,9 @@ func (s System) Sharing(instances int, delay time.Duration) System {
 	s.instances, s.delay = instances, delay
 	return s
 }
+
+// Apart returns a cluster whose nodes are one round trip apart, and whose syncs take longer. That needs strace.
+func (s System) Apart(roundTrip, syncDelay time.Duration) System {
+	s.delay, s.syncDelay = roundTrip, syncDelay
+	return s
+}

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/bench/internal/workload"
+)
+
+// TestJudge has one character for each second: a write that took so many seconds, x for a failed one, or a dot.
+func TestJudge(t *testing.T) {
+	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+	for name, c := range map[string]struct {
+		nodes []string
+		want  outcome
+	}{
+		"recovers":              {[]string{"11x..2222"}, outcome{3 * time.Second, false, 5, 1, 1000, 2000}},
+		"the worst node counts": {[]string{"111111111", "111...111"}, outcome{4 * time.Second, false, 11, 0, 1000, 1000}},
+		"only after the repair": {[]string{"111......1"}, outcome{6 * time.Second, true, 1, 0, 1000, 0}},
+		"refusals are not fast": {[]string{"111111xx1"}, outcome{3 * time.Second, false, 7, 2, 1000, 0}},
+	} {
+		nodes := make([][]workload.Write, len(c.nodes))
+		for i, text := range c.nodes {
+			for second, mark := range text {
+				if mark == 'x' {
+					nodes[i] = append(nodes[i], workload.Write{Began: at(second), Ended: at(second), Failed: true})
+				} else if mark != '.' {
+					nodes[i] = append(nodes[i], workload.Write{Began: at(second - int(mark-'0')), Ended: at(second)})
+				}
+			}
+		}
+		if got := judge(nodes, at(2), at(5), at(8)); got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+}

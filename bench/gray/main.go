@@ -1,0 +1,107 @@
+// Command gray measures gray failures: how one node that half works affects the healthy ones.
+// It also measures three healthy nodes with realistic links and disks. It needs root.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keelson-io/keelson/bench/internal/systems"
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+// settings has the flags.
+type settings struct {
+	rows, systems, dir, readme string
+	parallel, rounds           int
+	window, duration           time.Duration
+}
+
+func main() {
+	var rows []string
+	for _, f := range systems.Faults() {
+		rows = append(rows, f.Name)
+	}
+	for _, c := range conditions {
+		rows = append(rows, c.name)
+	}
+	var s settings
+	flag.StringVar(&s.rows, "rows", strings.Join(rows, ","), "`names` of the rows, separated by commas")
+	flag.StringVar(&s.systems, "systems", "*", "`names` of the systems, separated by commas; * matches any text")
+	flag.IntVar(&s.parallel, "parallel", 4, "how many faults are played side by side")
+	flag.DurationVar(&s.window, "window", 30*time.Second, "how long each fault lasts")
+	flag.IntVar(&s.rounds, "rounds", 5, "how often healthy nodes are measured")
+	flag.DurationVar(&s.duration, "duration", 5*time.Second, "how long each measurement of healthy nodes takes")
+	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data; the databases' users must have access")
+	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the tables")
+	flag.Parse()
+	if flag.NArg() > 0 || min(s.rounds, s.parallel) < 1 || min(s.window, s.duration) < time.Second {
+		flag.Usage()
+		os.Exit(2)
+	}
+	if err := run(s); err != nil {
+		fmt.Fprintln(os.Stderr, "gray:", err)
+		os.Exit(1)
+	}
+}
+
+func run(s settings) (err error) {
+	var faults []systems.Fault
+	var healthy []condition
+	for name := range strings.SplitSeq(s.rows, ",") {
+		if i := slices.IndexFunc(conditions, func(c condition) bool { return c.name == name }); i >= 0 {
+			healthy = append(healthy, conditions[i])
+			continue
+		}
+		f, err := systems.FindFault(name)
+		if err != nil {
+			return fmt.Errorf("%w; -help lists the rows", err)
+		}
+		faults = append(faults, f)
+	}
+	if s.dir, err = os.MkdirTemp(s.dir, "gray"); err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(s.dir) }()
+	if err := os.Chmod(s.dir, 0o711); err != nil { // a database runs as another user
+		return err
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	b := bench{s, map[string]string{}}
+	failures := b.playFaults(ctx, faults) // a failed row does not stop the others
+	return errors.Join(failures, b.measureHealthy(ctx, healthy))
+}
+
+type bench struct {
+	settings
+	programs map[string]string // by system
+}
+
+// choose returns those of the named systems that -systems selects, and builds their programs.
+func (b bench) choose(names ...string) ([]systems.System, error) {
+	cache, cacheErr := harness.Cache()
+	chosen, err := systems.Find(strings.Split(b.systems, ","))
+	if err = cmp.Or(cacheErr, err); err != nil {
+		return nil, err
+	}
+	chosen = slices.DeleteFunc(chosen, func(s systems.System) bool { return !slices.Contains(names, s.Name) })
+	for _, s := range chosen {
+		if b.programs[s.Name] != "" {
+			continue
+		}
+		if b.programs[s.Name], err = s.Build(cache, b.dir); err != nil {
+			return nil, err
+		}
+	}
+	return chosen, nil
+}
