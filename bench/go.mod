@@ -3,6 +3,7 @@ module github.com/keelson-io/keelson/bench
 go 1.26.0
 
 require (
+	github.com/keelson-io/keelson v0.0.0
 	github.com/keelson-io/keelson/test/harness v0.0.0
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/client/v3 v3.7.5
@@ -35,3 +36,5 @@ require (
 )
 
 replace github.com/keelson-io/keelson/test/harness => ../test/harness
+
+replace github.com/keelson-io/keelson => ..

@@ -15,7 +15,7 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := browser controlplanes galera helm image k0s kine managed minio node packages patroni servers upstream
+JOBS := browser controlplanes galera gray helm image k0s kine managed minio node packages patroni servers upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -107,6 +107,9 @@ k0s:
 
 galera:
 	$(GOTEST) -parallel 2 -timeout 5h $(call marked,$@) ./postgres
+
+gray:
+	cd ../bench && $(GOTEST) -timeout 60m $(call marked,$@) ./kube
 
 managed patroni:
 	cd apiserver && $(GOTEST) -timeout 60m $(call marked,$@) .
