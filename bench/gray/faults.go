@@ -64,7 +64,7 @@ func (b bench) playFaults(ctx context.Context, faults []systems.Fault) (failures
 func (b bench) playTogether(ctx context.Context, trials []*trial) {
 	var all sync.WaitGroup
 	for _, t := range trials {
-		dir := filepath.Join(b.dir, t.fault.Name+"-"+t.system.Name)
+		dir := filepath.Join(b.faultDir, t.fault.Name+"-"+t.system.Name)
 		defer func() { _ = os.RemoveAll(dir) }()
 		all.Go(func() { t.server, t.err = t.fault.Start(ctx, t.system, b.programs[t.system.Name], dir) })
 	}

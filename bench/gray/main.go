@@ -21,9 +21,9 @@ import (
 
 // settings has the flags.
 type settings struct {
-	rows, systems, dir, readme string
-	parallel, rounds           int
-	window, duration           time.Duration
+	rows, systems, dir, faultDir, readme string
+	parallel, rounds                     int
+	window, duration                     time.Duration
 }
 
 func main() {
@@ -41,7 +41,8 @@ func main() {
 	flag.DurationVar(&s.window, "window", 30*time.Second, "how long each fault lasts")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often healthy nodes are measured")
 	flag.DurationVar(&s.duration, "duration", 5*time.Second, "how long each measurement of healthy nodes takes")
-	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data; the databases' users must have access")
+	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data of healthy nodes, on the disk to be measured")
+	flag.StringVar(&s.faultDir, "fault-dir", "/dev/shm", "`directory` for the data under faults; in memory, only injected delays count")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the tables")
 	flag.Parse()
 	if flag.NArg() > 0 || min(s.rounds, s.parallel) < 1 || min(s.window, s.duration) < time.Second {
@@ -68,12 +69,14 @@ func run(s settings) (err error) {
 		}
 		faults = append(faults, f)
 	}
-	if s.dir, err = os.MkdirTemp(s.dir, "gray"); err != nil {
-		return err
-	}
-	defer func() { _ = os.RemoveAll(s.dir) }()
-	if err := os.Chmod(s.dir, 0o711); err != nil { // a database runs as another user
-		return err
+	for _, dir := range []*string{&s.dir, &s.faultDir} {
+		if *dir, err = os.MkdirTemp(*dir, "gray"); err != nil {
+			return err
+		}
+		defer func() { _ = os.RemoveAll(*dir) }()
+		if err := os.Chmod(*dir, 0o711); err != nil { // a database runs as another user
+			return err
+		}
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

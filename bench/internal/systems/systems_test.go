@@ -110,7 +110,9 @@ func TestNodePlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Server{System: found[0]}
-	s.places = s.nodePlaces(t.TempDir())
+	if s.places, err = s.startBelow(t.Context(), t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
 	seen := map[string]bool{}
 	for i, p := range s.places {
 		client, peer := s.NodeURLs(i)
