@@ -163,7 +163,11 @@ func (l *Log) noteMark(e *raftpb.Entry) error {
 		m.due = append(m.due, l.markAt(e))
 		m.entries, m.bytes = 0, 0
 	}
-	for len(m.due) > 0 && l.local.Stats().Checkpointed >= m.due[0].position {
+	for len(m.due) > 1 && l.local.Stats().Checkpointed >= m.due[1].position { // each mark costs several syncs
+		m.due = m.due[1:]
+		m.kept++
+	}
+	if len(m.due) > 0 && l.local.Stats().Checkpointed >= m.due[0].position {
 		before := l.node.disk.marked
 		done, err := l.node.disk.mark(m.due[0])
 		if err != nil {

@@ -20,8 +20,9 @@ type campaign struct {
 }
 
 // hurry is called by the loop if there may be no leader to wait for: the leader gone has
-// stopped, or this node starts (raft.None). The voters then campaign in the order of their
-// ids, a heartbeat interval apart. A mistake does no harm: nodes that still hear from a
+// stopped, this node starts (raft.None), or it has refused a challenger (its own id). The voters
+// then campaign in the order of their ids,
+// a heartbeat interval apart. A mistake does no harm: nodes that still hear from a
 // leader do not vote (PreVote, CheckQuorum), and this node follows it with its next message.
 // A witness hears no leader, so its proxy decides by itself whether to ask it.
 func (n *node) hurry(gone uint64) {
@@ -41,11 +42,10 @@ func (n *node) hurry(gone uint64) {
 // tickOnce is called by the loop once in a heartbeat interval.
 func (n *node) tickOnce() {
 	n.sayFarewell()
+	n.watchProgress()
 	if n.keepLeader() {
 		return
 	}
-	n.watchStall()
-	n.watchDatabase()
 	if n.starts || n.tickWitness() { // else raft would campaign, too early
 		return
 	}

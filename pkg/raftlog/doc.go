@@ -22,7 +22,8 @@
 // without fsync between two checkpoints: the WAL is what makes a batch
 // durable, on a majority of the nodes, before Append returns.
 //
-// A node whose disk is full lags behind until there is space (full.go).
+// A node whose disk is full lags behind until there is space (full.go). A slow follower
+// syncs its whole backlog at once (backlog.go), and a slow leader is replaced (challenge.go).
 //
 // Only the leader appends. A reader on any node asks the leader which index
 // is committed (ReadIndex, §6.4 of the Raft dissertation; the leader confirms
@@ -38,5 +39,5 @@
 //
 // After a change, also set KEELSON_SEEDS=1000 to try more seeds. If a seed finds a bug, add
 // the seed to simRegressions. Later changes may alter that run, so also add a transcript or
-// a unit test.
+// a unit test. TestLivenessSimulation also demands progress while faults persist.
 package raftlog

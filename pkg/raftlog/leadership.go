@@ -146,7 +146,7 @@ func (n *node) successor(avoided []uint64) (best uint64, err error) {
 	if self.RaftState != raft.StateLeader {
 		return 0, nil
 	}
-	var most [3]uint64 // what speaks for the best one, the weightiest first
+	var most [4]uint64 // what speaks for the best one, the weightiest first
 	n.raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
 		if id == self.ID || n.isWitness(id) || typ != raft.ProgressTypePeer {
 			return
@@ -156,12 +156,15 @@ func (n *node) successor(avoided []uint64) (best uint64, err error) {
 		}
 		// RecentActive outlasts a node by up to an election timeout; a message that
 		// was lost to it ends StateReplicate.
-		has := [3]uint64{0, 0, p.Match}
+		has := [4]uint64{0, 0, 0, p.Match}
 		if p.State == tracker.StateReplicate {
 			has[0] = 1
 		}
 		if !slices.Contains(avoided, id) {
 			has[1] = 1
+		}
+		if n.monitor.View().Suits(id) {
+			has[2] = 1
 		}
 		if p.RecentActive && (best == 0 || slices.Compare(has[:], most[:]) > 0) {
 			best, most, err = id, has, nil

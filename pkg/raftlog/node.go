@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/base/latency"
+	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -42,33 +44,38 @@ type node struct {
 	transport Transport
 	tick      time.Duration // between two heartbeats
 	election  time.Duration // the election timeout
+	now       func() time.Time
 
 	inputs  *mailbox[func(*raft.RawNode)]
 	appends *mailbox[*raftpb.Message]
 	applies *mailbox[*raftpb.Message]
+	probes  *mailbox[fitness.Probe]
 
-	apply   func(context.Context, []*raftpb.Entry) error // by the apply goroutine
-	onRead  func(request, index uint64)                  // does not block
-	voters  func() []uint64                              // does not block
-	stuck   func() bool                                  // does not block; the node takes no entries
-	writing func() uint64                                // writebehind.Log.Writing
+	apply     func(context.Context, []*raftpb.Entry) error // by the apply goroutine
+	onRead    func(request, index uint64)                  // does not block
+	voters    func() []uint64                              // does not block
+	stuck     func() bool                                  // does not block; the node takes no entries
+	writing   func() uint64                                // writebehind.Log.Writing
+	receiving func() bool                                  // does not block; the node receives a snapshot
+	applied   func() uint64                                // does not block; the newest applied entry
+	onSync    func(time.Duration)                          // Options.OnSync
 
 	witness witnessing // witness.go
+	vitals  vitals     // vitals.go
 
 	// The following belong to the loop.
 	raw      *raft.RawNode
-	starts   bool            // see campaignAlone
-	offered  *raftpb.Message // see takeOver
-	unasked  []byte          // see askRaft
-	campaign campaign        // see hurry
-	farewell *farewell       // see leave
-	stall    stall           // see watchStall
-	hang     hang            // see watchDatabase
-	halted   error           // ends the loop
+	starts   bool                   // see campaignAlone
+	offered  *raftpb.Message        // see takeOver
+	unasked  []byte                 // see askRaft
+	campaign campaign               // see hurry
+	farewell *farewell              // see leave
+	monitor  *fitness.Monitor       // see watchProgress
+	appended map[uint64]appendStart // see trimRepeat
+	halted   error                  // ends the loop
 
 	// What the loop lets others know.
 	status    atomic.Pointer[Status]
-	hangs     atomic.Bool   // a write to the database
 	changes   *progress     // of the status
 	committed atomic.Uint64 // index of the newest entry known to be committed
 	settled   atomic.Uint64 // the newest term that has a committed entry: its leader knows all that is committed
@@ -88,6 +95,11 @@ func newNode(d *disk, opt Options) (*node, error) {
 		inputs:    newMailbox[func(*raft.RawNode)](),
 		appends:   newMailbox[*raftpb.Message](),
 		applies:   newMailbox[*raftpb.Message](),
+		probes:    newMailbox[fitness.Probe](),
+		now:       time.Now,
+		onSync:    opt.OnSync,
+		monitor:   fitness.NewMonitor(opt.HeartbeatInterval),
+		appended:  map[uint64]appendStart{},
 		changes:   newProgress(0),
 		logger:    opt.Logger,
 		witness:   witnessing{cluster: opt.Cluster, open: opt.OpenWitness, requests: newMailbox[witnessRequest](), synced: d.lastSynced},
@@ -113,6 +125,8 @@ func newNode(d *disk, opt Options) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.vitals.syncs.Window = fitness.WindowElections * n.election
+	n.vitals.report.Store(&fitness.Report{})
 	n.publish()
 	n.useWitness(d.members.Witness)
 	return n, nil
@@ -123,11 +137,15 @@ func (n *node) run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.loop(ctx) })
 	g.Go(func() error { return n.serveWitness(ctx) })
+	g.Go(func() error { return n.serveProbes(ctx) })
 	g.Go(func() error {
-		return n.serve(ctx, n.appends, func(m *raftpb.Message) error { return n.save(ctx, m) })
+		return n.serve(ctx, n.appends.wake, n.takeWrites, func(m *raftpb.Message) error {
+			n.vitals.syncs.Begin(n.now())
+			return n.save(ctx, m)
+		})
 	})
 	g.Go(func() error {
-		err := n.serve(ctx, n.applies, func(m *raftpb.Message) error { return n.apply(ctx, m.Entries) })
+		err := n.serve(ctx, n.applies.wake, n.applies.take, func(m *raftpb.Message) error { return n.apply(ctx, m.Entries) })
 		if errors.Is(err, errLeaving) {
 			return nil
 		}
@@ -182,6 +200,7 @@ func (n *node) advance() {
 			n.dispatch(n.raw.Ready())
 		}
 	}
+	n.vitals.writes.applied(n.now, n.applied())
 }
 
 // alone reports whether no other node votes.
@@ -238,8 +257,17 @@ func (n *node) dispatch(rd raft.Ready) {
 			n.onRead(binary.BigEndian.Uint64(read.RequestCtx), read.Index)
 		}
 	}
+	n.vitals.writes.received(rd.Entries)
+	for _, m := range rd.Messages {
+		switch m.GetType() {
+		case raftpb.MsgApp:
+			n.trimRepeat(m)
+		case raftpb.MsgTimeoutNow:
+			n.monitor.Resigned(m.GetTerm())
+		}
+	}
 	n.announceCommit(rd.Messages)
-	n.send(holdVotes(rd.Messages))
+	n.send(holdVotes(n.holdBack(rd.Messages)))
 	if n.unasked != nil {
 		n.askRaft(n.unasked)
 	}
@@ -319,10 +347,11 @@ func (n *node) step(m *raftpb.Message) error {
 			return
 		}
 		n.learnCommit(m)
-		if link := n.witness.link.Load(); link != nil {
+		if link := n.witness.link.Load(); link != nil && m.GetTerm() >= raw.BasicStatus().GetTerm() {
 			link.proxy.Heard(m)
 		}
 		_ = raw.Step(m) // an answer of a node that is no member is dropped
+		n.followChallenge(m)
 		if m.GetType() == raftpb.MsgTimeoutNow {
 			n.offered = m
 		}
@@ -332,14 +361,14 @@ func (n *node) step(m *raftpb.Message) error {
 
 // serve does the writes that raft asks for, in order, and sends the messages
 // that wait for them.
-func (n *node) serve(ctx context.Context, box *mailbox[*raftpb.Message], do func(*raftpb.Message) error) error {
+func (n *node) serve(ctx context.Context, wake <-chan struct{}, take func() []*raftpb.Message, do func(*raftpb.Message) error) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-box.wake:
+		case <-wake:
 		}
-		for _, m := range box.take() {
+		for _, m := range take() {
 			if err := do(m); err != nil {
 				if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 					return nil
@@ -383,11 +412,19 @@ func (n *node) forgetKnown(index uint64) {
 	})
 }
 
-// save is the write of the WAL.
+// takeWrites returns all writes that wait for the WAL.
+func (n *node) takeWrites() []*raftpb.Message { return mergeWrites(n.appends.take()) }
+
+// save is the write of the WAL. It ends the measurement that its caller has begun.
 func (n *node) save(ctx context.Context, m *raftpb.Message) error {
 	if err := n.disk.save(ctx, m); err != nil {
 		return fmt.Errorf("%w: write the Raft log: %w", eventlog.ErrFailed, err)
 	}
+	if len(m.Entries) == 0 { // a commit index alone is rarely synced
+		n.vitals.syncs.Discard()
+		return nil
+	}
+	n.onSync(n.vitals.syncs.End(n.now()))
 	return nil
 }
 
@@ -421,6 +458,7 @@ func (n *node) publish() {
 	}
 	old := n.status.Swap(now)
 	if old == nil || *old != *now {
+		n.vitals.writes = &writeMeter{Meter: latency.Meter{Window: fitness.WindowElections * n.election}}
 		n.changes.advance(0)
 	}
 	if old == nil || old.Leader == now.Leader {

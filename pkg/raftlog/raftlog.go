@@ -36,6 +36,8 @@ var ErrInterrupted = fmt.Errorf("%w: %w", eventlog.ErrClosed, eventlog.ErrInterr
 
 var errNoAnswer = errors.New("raft: no leader has answered: this node is cut off from the majority of the nodes, or an election is in progress")
 
+var errBehind = errors.New("raft: this node lacks recent writes")
+
 // The defaults of Options, which are etcd's.
 const (
 	DefaultHeartbeatInterval = clusterspec.DefaultHeartbeatInterval
@@ -88,6 +90,10 @@ type Options struct {
 
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
+
+	// OnSync and OnDatabaseWrite, if not nil, receive the duration of each sync of entries to the
+	// Raft log, and of each transaction in the database. They must not block.
+	OnSync, OnDatabaseWrite func(took time.Duration)
 
 	// OpenWitness lets pkg/cluster pass its S3 settings. If it is nil, only the AWS variables apply.
 	OpenWitness func(location string) witness.Bucket
@@ -203,6 +209,9 @@ func (opt *Options) complete() error {
 	if opt.OnMembers == nil {
 		opt.OnMembers = func(Members) {}
 	}
+	if opt.OnSync == nil {
+		opt.OnSync = func(time.Duration) {}
+	}
 	if opt.OpenWitness == nil {
 		opt.OpenWitness = witness.Open
 	}
@@ -267,7 +276,12 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 	l.members.onChange(d.members)
 	n.apply, n.onRead, n.writing = l.applyEntries, l.confirmRead, l.behind.Writing
 	d.relieve = l.relieve
-	l.behind.Delay = writeDelay
+	n.receiving = func() bool { return l.snapshots.expected.Load() > 0 }
+	n.applied = func() uint64 {
+		index, _ := l.applied.index.now()
+		return index
+	}
+	l.behind.Delay, l.behind.OnWrite = writeDelay, opt.OnDatabaseWrite
 	// A node that has made promises to others keeps its database current: that reveals a Raft log
 	// that has lost its end (leadsTo).
 	l.behind.Patient = func() bool { return len(l.Members().Members) == 1 }
@@ -462,6 +476,8 @@ func (l *Log) Values(ctx context.Context, seqs []int64, loan *eventlog.Loan) ([]
 	if err := l.check(); err != nil {
 		return nil, err
 	}
+	l.node.vitals.values.Begin(l.node.now())
+	defer func() { l.node.vitals.values.End(l.node.now()) }()
 	return l.behind.Values(ctx, seqs, loan)
 }
 

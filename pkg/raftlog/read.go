@@ -112,13 +112,17 @@ func (l *Log) answer(ctx context.Context, q *question) (eventlog.Position, error
 		return 0, q.err
 	}
 	if at, _ := l.applied.index.now(); at < q.index {
-		patience, why := l.reads.timeout, errNoAnswer
+		patience := l.reads.timeout
 		if l.stuck() {
-			patience, why = l.node.tick, errStuck
+			patience = l.node.tick
 		}
-		ctx, cancel := context.WithTimeoutCause(ctx, patience, why)
+		ctx, cancel := context.WithTimeoutCause(ctx, patience, errBehind)
 		defer cancel()
-		if err := l.waitApplied(ctx, q.index); err != nil {
+		err := l.waitApplied(ctx, q.index)
+		if errors.Is(err, errBehind) {
+			err = l.whyBehind()
+		}
+		if err != nil {
 			return 0, err
 		}
 	}

@@ -26,7 +26,9 @@ func (w *world) startClients() {
 }
 
 // write appends a batch on top of what the node has applied.
-func (w *world) write(h *host) {
+func (w *world) write(h *host) { w.writeValue(h, []byte("value"), pick(w, simTick, 4*simElection)) }
+
+func (w *world) writeValue(h *host, value []byte, timeout time.Duration) {
 	if h.appending || w.plan.readOnly {
 		return
 	}
@@ -34,10 +36,10 @@ func (w *world) write(h *host) {
 	b := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position}
 	b.Records = []eventlog.Record{{
 		Seq: head.Seq + 1, Position: b.Position(), Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: head.Revision + 1},
-		Key: []byte(key), Value: []byte("value"), CreateRevision: head.Revision + 1, Version: 1,
+		Key: []byte(key), Value: value, CreateRevision: head.Revision + 1, Version: 1,
 	}}
 	h.appending = true
-	h.call(pick(w, simTick, 4*simElection), func(ctx context.Context, l *Log) error { return l.Append(ctx, b) }, func(err error) {
+	h.call(timeout, func(ctx context.Context, l *Log) error { return l.Append(ctx, b) }, func(err error) {
 		h.appending = false
 		w.logf("%d: write of %s: %v", h.id, key, err)
 		switch {

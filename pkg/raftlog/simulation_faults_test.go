@@ -11,8 +11,9 @@ import (
 // plan is the character of one run. Runs that differ find more than runs that all have
 // every fault at the same rate.
 type plan struct {
-	size      int    // of the cluster at first
-	markEvery uint64 // Options.SnapshotCount
+	size      int           // of the cluster at first
+	markEvery uint64        // Options.SnapshotCount
+	election  time.Duration // 0 is simElection
 
 	latency, syncTime      time.Duration // at most, without a fault
 	loss, duplicates, late float64       // shares of the messages

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,11 +27,13 @@ import (
 type host struct {
 	w        *world
 	id       uint64
-	founders []Member      // Options.Members
-	removed  bool          // it has stopped with ErrRemoved, and is never started again
-	access   access        // to the witness
-	slowSync time.Duration // is added to the plan's syncTime
-	*process               // the newest one
+	founders []Member // Options.Members
+	removed  bool     // it has stopped with ErrRemoved, and is never started again
+	access   access   // to the witness
+	ailment  ailment
+	*process // the newest one
+
+	sending, receiving time.Duration // until when its link is in use
 }
 
 // process is what a crash ends.
@@ -43,6 +46,7 @@ type process struct {
 	writes, applies   []*raftpb.Message // taken from the node, and not finished
 	applied           int               // entries of applies[0]
 	applying          bool              // an entry is being applied, or the node is leaving
+	writing           bool              // writes[0] has begun
 	appending         bool              // an Append is running
 
 	mu     sync.Mutex
@@ -105,11 +109,13 @@ func (h *host) start() {
 	logger.SetLevel(logrus.PanicLevel)
 	log, err := Open(context.Background(), Options{
 		Dir: h.dir(), Cluster: 7, ID: h.id, Members: h.founders, Transport: p, OnMembers: p.connect,
-		HeartbeatInterval: simTick, ElectionTimeout: simElection, SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger),
+		HeartbeatInterval: simTick, ElectionTimeout: cmp.Or(w.plan.election, simElection),
+		SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger),
 		OpenWitness: func(string) witness.Bucket { return mount{h} },
 	})
 	h.must(err)
 	p.log, h.process = log, p
+	log.node.now = func() time.Time { return time.Unix(0, int64(w.now)) }
 	_, err = log.behind.Load(context.Background(), func(*eventlog.Record) error { return nil })
 	h.must(err)
 	if len(log.Members().Members) == 0 { // a joining node asks the cluster
@@ -161,8 +167,12 @@ func (h *host) do(action func()) {
 	n := p.log.node
 	p.writes, p.applies = append(p.writes, n.appends.take()...), append(p.applies, n.applies.take()...)
 	h.serveWitness()
+	for _, probe := range n.probes.take() {
+		h.probe(probe)
+	}
+	h.beginWrite()
 	h.schedule(&p.loop, n.inputs.len() > 0, 200*time.Microsecond, h.think)
-	h.schedule(&p.disk, len(p.writes) > 0, h.w.plan.syncTime+h.slowSync, h.write)
+	h.schedule(&p.disk, len(p.writes) > 0, h.w.plan.syncTime, h.write)
 	h.schedule(&p.apply, len(p.applies) > 0 && !p.applying, time.Millisecond, h.applyNext)
 }
 
@@ -215,10 +225,11 @@ func (h *host) finishCalls() {
 }
 
 func (h *host) tick() {
-	h.after(simTick-time.Millisecond+h.w.upTo(2*time.Millisecond), h.tick)
-	if h.loop.stalled > h.w.now {
+	if h.loop.stalled > h.w.now { // a ticker keeps one tick
+		h.after(min(simTick, h.loop.stalled-h.w.now), h.tick)
 		return
 	}
+	h.after(simTick-time.Millisecond+h.w.upTo(2*time.Millisecond), h.tick)
 	h.log.askAgain()
 	h.log.node.tickOnce()
 	h.advance()
@@ -257,10 +268,29 @@ func (h *host) advance() {
 	}
 }
 
+// beginWrite starts the next write of the WAL, unless one is in flight.
+func (h *host) beginWrite() {
+	if h.writing || len(h.writes) == 0 {
+		return
+	}
+	h.writing = true
+	if !h.w.withoutMerging {
+		h.writes = mergeWrites(h.writes)
+	}
+	n, m := h.log.node, h.writes[0]
+	n.vitals.syncs.Begin(n.now())
+	saved, _, err := n.disk.mem.InitialState()
+	h.must(err)
+	votes := m.GetTerm() != 0 && raft.MustSync(&raftpb.HardState{Term: m.Term, Vote: m.Vote}, saved, 0)
+	if votes || len(m.Entries) > 0 {
+		h.disk.stalled = max(h.disk.stalled, h.w.now+h.ailment.sync)
+	}
+}
+
 // write finishes the oldest write of the WAL.
 func (h *host) write() {
 	m := h.writes[0]
-	h.writes = h.writes[1:]
+	h.writes, h.writing = h.writes[1:], false
 	if h.w.tracing && (len(m.Entries) > 0 || m.Term != nil) {
 		h.w.logf("%d writes term %d, vote %d, commit %d %s", h.id, m.GetTerm(), m.GetVote(), m.GetCommit(), entries(m.Entries))
 	}

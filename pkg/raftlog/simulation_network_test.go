@@ -9,12 +9,16 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/cluster/fitness"
 )
 
 // link is the way from one host to another.
 type link struct {
 	cut  time.Duration // until when messages are lost
 	held time.Duration // until when they are delayed
+
+	entries, others, answers connection // answers is the way back of entries
 }
 
 func (w *world) link(from, to uint64) *link {
@@ -52,9 +56,14 @@ func (w *world) send(from *host, m *raftpb.Message) {
 	}
 	data, err := proto.Marshal(m)
 	from.must(err)
-	sender := from.process
+	sender, c := from.process, &w.link(from.id, to).others
+	if m.GetType() == raftpb.MsgApp {
+		c = &w.link(from.id, to).entries
+	}
 	for again := true; again; again = !w.healed && w.chance(w.plan.duplicates) {
-		w.after(w.latency(from.id, to), func() { w.deliver(from, sender, w.hosts[to-1], data) })
+		if d, ok := w.transit(from, w.hosts[to-1], c, len(data)); ok {
+			w.after(d, func() { w.deliver(from, sender, w.hosts[to-1], data) })
+		}
 	}
 }
 
@@ -101,7 +110,7 @@ func (w *world) sendSnapshot(from, to *host) {
 	}
 	// While an entry is being applied the sender would block on a mutex, which synctest
 	// cannot wait for.
-	if !w.reaches(from, to.id) || !from.log.applied.mu.TryLock() {
+	if !w.reaches(from, to.id) || from.ailment.dropsSent || to.ailment.dropsReceived || !from.log.applied.mu.TryLock() {
 		report(false)
 		return
 	}
@@ -142,4 +151,96 @@ func (w *world) refuseConnections(h *host) {
 			other.after(w.latency(h.id, other.id), func() { other.log.leaderGone(h.id) })
 		}
 	}
+}
+
+const (
+	simMTU        = 1400
+	simQueue      = 200 * time.Millisecond // of a router: how long one connection delays another
+	simRetransmit = 200 * time.Millisecond // TCP's first timeout
+	simReset      = 2 * time.Second        // after which a stuck connection is closed
+)
+
+// connection is one direction of a TCP connection.
+type connection struct {
+	last  time.Duration // when its newest message arrives
+	stuck time.Duration // until when it delivers nothing
+}
+
+// transit returns how long a message takes on c, given the ailments of both hosts; false if it is lost.
+func (w *world) transit(from, to *host, c *connection, size int) (time.Duration, bool) {
+	d := w.latency(from.id, to.id)
+	if !w.ordered {
+		return d, true
+	}
+	if drops := from.ailment.dropsSent || to.ailment.dropsReceived; drops && size > simMTU && c.stuck <= w.now {
+		c.stuck = w.now + simReset
+	}
+	if c.stuck > w.now {
+		return 0, false
+	}
+	d += from.ailment.delay + to.ailment.delay + max(from.transfer(&from.sending, size), to.transfer(&to.receiving, size))
+	for timeout := simRetransmit; w.chance(max(from.ailment.loss, to.ailment.loss)); timeout *= 2 {
+		d += timeout
+	}
+	c.last = max(c.last, w.now+d)
+	return c.last - w.now, true
+}
+
+// transfer returns how long a message waits for one direction of the host's link, which is in use
+// until busy. A small message waits only in the router, or behind others on its connection.
+func (h *host) transfer(busy *time.Duration, size int) time.Duration {
+	if h.ailment.bytesPerSecond == 0 {
+		return 0
+	}
+	*busy = max(*busy, h.w.now) + time.Duration(size)*time.Second/time.Duration(h.ailment.bytesPerSecond)
+	if size < 300 {
+		return min(*busy-h.w.now, simQueue)
+	}
+	return *busy - h.w.now
+}
+
+// carry delivers something other than a Raft message. It calls arrive within to.do, or else lost.
+func (w *world) carry(from, to *host, c *connection, size int, arrive, lost func()) {
+	d, ok := w.transit(from, to, c, size)
+	if !ok || !w.reaches(from, to.id) {
+		w.after(max(simTick, c.stuck-w.now), lost)
+		return
+	}
+	var deliver func()
+	deliver = func() {
+		switch {
+		case to.log == nil:
+			lost()
+		case to.loop.stalled > w.now:
+			w.after(to.loop.stalled-w.now, deliver)
+		default:
+			to.do(arrive)
+		}
+	}
+	w.after(d, deliver)
+}
+
+// probe stands in for node.serveProbes.
+func (h *host) probe(p fitness.Probe) {
+	w, n, asker, answered := h.w, h.log.node, h.process, false
+	answer := func(report *fitness.Report, err error) {
+		if !answered && asker.log != nil {
+			answered = true
+			h.do(func() { n.answerProbe(p, report, err) })
+		}
+	}
+	lost := func() { answer(nil, context.DeadlineExceeded) }
+	w.after(fitness.StallElections*n.election, lost)
+	if p.Bytes > 0 {
+		w.logf("%d->%d trial of %d bytes: %+v", h.id, p.To, p.Bytes, n.monitor.View().Judge())
+	}
+	if p.To > simMaxHosts || w.withoutProbes { // to the witness, or as through a Transport without probes
+		w.after(max(0, h.access.held-w.now)+w.upTo(2*w.share.latency), func() { answer(n.probe(context.Background(), p)) })
+		return
+	}
+	to, link := w.hosts[p.To-1], w.link(h.id, p.To)
+	w.carry(h, to, &link.entries, 50+p.Bytes, func() {
+		report := localNode{to.log}.Report()
+		w.carry(to, h, &link.answers, 250+min(p.Bytes, fitness.TrialBytes), func() { answer(report, nil) }, lost)
+	}, lost)
 }

@@ -209,7 +209,7 @@ func TestWitnessSlowPeer(t *testing.T) {
 	play := func(w *world, a, b *host) {
 		w.runAlone(a, b)
 		w.wait(2 * simElection)
-		b.slowSync = 50 * time.Millisecond
+		b.ailment.sync = 50 * time.Millisecond
 		clear(w.links)
 		w.settle()
 	}

@@ -1,11 +1,16 @@
 package raftlog
 
 import (
+	"bytes"
+	"context"
 	"fmt"
+	"io"
 	"testing"
 	"time"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/keelson-io/keelson/internal/cluster/fitness"
 )
 
 // TestHangingDisk: writes continue without a leader whose disk hangs. If they could not, it stays.
@@ -18,15 +23,18 @@ func TestHangingDisk(t *testing.T) {
 			w.progress()
 		})
 	})
-	for _, c := range []struct{ size, hanging int }{{3, 1}, {3, 2}, {2, 1}} {
-		t.Run(fmt.Sprint(c.hanging, " of ", c.size), func(t *testing.T) {
+	for _, c := range []struct {
+		size, hanging int
+		withoutProbes bool // as beside an older release
+	}{{3, 1, false}, {3, 2, false}, {2, 1, false}, {3, 1, true}, {3, 2, true}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			w, failure := runWorld(t, 1, false, func(w *world) {
 				const ms = time.Millisecond
 				w.plan = plan{size: c.size, markEvery: 1000, latency: ms, syncTime: ms, writes: 25 * ms, changes: forever, transfers: forever}
-				w.healed = true
+				w.healed, w.withoutProbes = true, c.withoutProbes
 				w.found()
 				w.progress()
-				leader, end := w.anyHost(true), w.now+4*stallElections*simElection
+				leader, end := w.anyHost(true), w.now+4*fitness.StallElections*simElection
 				term := leader.log.Status().Term
 				for i := range c.hanging {
 					w.hosts[(int(leader.id)-1+i)%c.size].disk.stalled = end
@@ -72,4 +80,31 @@ func TestSlowDatabaseDoesNotHang(t *testing.T) {
 			t.Errorf("write %d: want %+v", i, write)
 		}
 	}
+}
+
+// A write may wait for a value from the database, so a read that hangs counts sooner than a write.
+func TestHangingRead(t *testing.T) {
+	mustPlay(t, func(w *world, a, b *host) {
+		a.log.node.vitals.values.Begin(a.log.node.now())
+		w.wait(3 * simElection)
+		if takeover := b.log.Vitals().Takeover; takeover == nil || takeover.From != a.id || takeover.Cause != fitness.SlowDisk {
+			w.failf("the takeover is %+v", takeover)
+		}
+	})
+}
+
+func TestSnapshotProgress(t *testing.T) {
+	mustPlay(t, func(w *world, a, b *host) {
+		var data bytes.Buffer
+		a.must(a.log.WriteSnapshot(context.Background(), &data))
+		rest, sender := io.Pipe()
+		b.call(0, func(ctx context.Context, l *Log) error {
+			return l.ReadSnapshot(ctx, io.MultiReader(io.LimitReader(&data, int64(data.Len()-1)), rest))
+		}, func(error) {})
+		during := b.log.Vitals()
+		b.do(func() { b.must(sender.Close()) })
+		if after := b.log.Vitals(); during.ReceivedBytes == 0 || during.SnapshotBytes == 0 || after.ReceivedBytes+after.SnapshotBytes != 0 {
+			w.failf("during the snapshot: %+v; after it: %+v", during, after)
+		}
+	})
 }

@@ -30,6 +30,7 @@ import (
 //	simulation_checks_test.go    the invariants
 //	simulation_witness_test.go   a witness, its faults and its invariants
 //	simulation_rules_test.go     a scenario for each rule of the witness
+//	simulation_liveness_test.go  permanent faults outside a healthy majority
 //
 // The nodes' goroutines are not started: events do their work, one step at a time. A call
 // that blocks, such as Append, gets a goroutine, and the simulation continues only once
@@ -139,6 +140,10 @@ type world struct {
 	links  map[[2]uint64]*link
 	oracle oracle
 	share  share // of the witness
+
+	ordered bool // messages keep their order as with TCP, and ailments apply to them
+
+	withoutProbes, withoutMerging bool // rules that the nodes break
 
 	tracing bool
 	trace   []string

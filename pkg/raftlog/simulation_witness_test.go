@@ -4,9 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -31,29 +29,9 @@ var witnessMilestones = []string{
 
 // TestWitnessSimulation is TestSimulation for two nodes and a witness.
 func TestWitnessSimulation(t *testing.T) {
-	first, count := envNumber(t, "KEELSON_SEED", 1), uint64(max(1, simWitnessSeeds/Sparse))
-	if os.Getenv("KEELSON_SEED") != "" {
-		count = 1
-	}
-	count = envNumber(t, "KEELSON_SEEDS", count)
-	seen := map[string]int{}
-	for seed := first; seed < first+count; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w, failure := runWorld(t, seed, count == 1, (*world).runWithWitness)
-			if count == 1 {
-				t.Log("\n" + strings.Join(w.trace, "\n"))
-			}
-			if failure != nil {
-				t.Errorf("at %v: %v\nreplay: KEELSON_SEED=%d go test ./pkg/raftlog -run TestWitnessSimulation -v", w.now, failure, seed)
-			}
-			for what, n := range w.seen {
-				seen[what] += n
-			}
-		})
-	}
-	t.Log(seen)
+	seen := simulateSeeds(t, simWitnessSeeds, (*world).runWithWitness)
 	for _, what := range witnessMilestones {
-		if seen[what] == 0 && count >= simWitnessSeeds {
+		if seen != nil && seen[what] == 0 {
 			t.Errorf("no run reached %q", what)
 		}
 	}

@@ -157,6 +157,8 @@ type snapshots struct {
 	sending   atomic.Int32              // how many are under way
 	sent      atomic.Pointer[time.Time] // when the last one was; nil: never
 	receiving sync.Mutex                // held while one is received
+
+	received, expected atomic.Int64 // bytes of that one; 0 if there is none
 }
 
 // WriteSnapshot writes the log as it is now, while it goes on.
@@ -249,6 +251,8 @@ func (l *Log) ReadSnapshot(ctx context.Context, r io.Reader) error {
 		return errors.New("another snapshot is being received")
 	}
 	defer l.snapshots.receiving.Unlock()
+	defer l.snapshots.received.Store(0)
+	defer l.snapshots.expected.Store(0)
 	// A directory of its own: the call may outlive the log.
 	dir, err := os.MkdirTemp(l.node.disk.dir, receivingPrefix)
 	if err != nil {
@@ -282,6 +286,7 @@ func (l *Log) receive(ctx context.Context, dir string, r io.Reader) (meta snapsh
 	if err := l.hasRoom(header.Bytes); err != nil {
 		return meta, err
 	}
+	l.snapshots.expected.Store(header.Bytes)
 	l.logger.WithField("bytes", header.Bytes).Info("receiving a snapshot")
 	database, err := sqlite.NewReceiver(dir)
 	if err != nil {
@@ -341,7 +346,6 @@ func decodeJSON(content []byte, v any) error {
 // receivePages takes the pages of f, of about so many bytes in all, and says now
 // and then how far it is.
 func (l *Log) receivePages(ctx context.Context, database *sqlite.Receiver, f *frameReader, total int64) error {
-	received := int64(0)
 	for said := time.Now(); ; {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -357,7 +361,7 @@ func (l *Log) receivePages(ctx context.Context, database *sqlite.Receiver, f *fr
 		if err := database.Write(int64(first), frame[n:]); err != nil {
 			return err
 		}
-		received += int64(len(frame) - n)
+		received := l.snapshots.received.Add(int64(len(frame) - n))
 		if time.Since(said) > progressEvery {
 			said = time.Now()
 			l.logger.WithFields(logrus.Fields{"bytes": received, "of": total}).Info("receiving a snapshot")

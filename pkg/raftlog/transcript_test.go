@@ -391,6 +391,7 @@ func (s *sim) step(n *simNode) bool {
 		if len(m.Entries) > 0 {
 			s.sayf("%d writes %s", n.id, entries(m.Entries))
 		}
+		node.vitals.syncs.Begin(node.now())
 		s.must(node.save(s.t.Context(), m))
 		node.send(m.Responses)
 	}

@@ -55,6 +55,9 @@ type Log struct {
 	Delay   time.Duration
 	Relieve func(context.Context)
 
+	// OnWrite, if not nil, receives the duration of each transaction of Run and Flush.
+	OnWrite func(took time.Duration)
+
 	// Patient, unless nil, reports whether lease renewals and Events may collect for longer than
 	// Delay. It is called by Add.
 	Patient   func() bool
@@ -364,8 +367,12 @@ func (w *Log) writeUpTo(ctx context.Context, to eventlog.Position) ([]*eventlog.
 // write writes the oldest pending batches. It does not end with a context: the write
 // waits for the database's token.
 func (w *Log) write(batches []*eventlog.Batch) error {
+	start := time.Now()
 	if err := w.local.AppendAll(context.Background(), batches...); err != nil {
 		return fmt.Errorf("write positions %d to %d to the database: %w", batches[0].Position(), batches[len(batches)-1].Position(), err)
+	}
+	if w.OnWrite != nil {
+		w.OnWrite(time.Since(start))
 	}
 	w.noteWritten(len(batches))
 	return nil

@@ -18,6 +18,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 )
 
@@ -41,6 +42,7 @@ type Raft interface {
 	End() LogEnd
 	Leader() uint64
 	LeaderGone(id uint64) // the leader's process has exited
+	Report() *fitness.Report
 }
 
 // Snapshots produces and installs snapshots. ReadSnapshot may return ErrStuck.

@@ -110,13 +110,17 @@ func (ps *Peers) ping(p *peer, q *queue) {
 	}
 }
 
-// answerPing serves ping and Disks.
-func (ps *Peers) answerPing(_ context.Context, decode func(any) error) (any, error) {
-	answer := new(wrapperspb.BytesValue)
-	if node := ps.local(); node != nil {
-		answer.Value = []byte{byte(node.Disk())}
+// answerPing serves ping, Disks and Probe.
+func (ps *Peers) answerPing(ctx context.Context, decode func(any) error) (any, error) {
+	ping, node := new(wrapperspb.BytesValue), ps.local()
+	if err := decode(ping); err != nil || node == nil {
+		return new(wrapperspb.BytesValue), err
 	}
-	return answer, decode(new(wrapperspb.BytesValue))
+	if len(ping.Value) == 0 {
+		return wrapperspb.Bytes([]byte{byte(node.Disk())}), nil
+	}
+	report, err := ps.answerProbe(ctx, node, len(ping.Value))
+	return wrapperspb.Bytes(report), err
 }
 
 // DiskState says how much free space a node's disk has.

@@ -30,7 +30,7 @@
 //     and records that entry.
 //  12. A pin with an unknown outcome is undone like any other.
 //  13. A node asks for the witness's vote only after an election timeout without a leader, or
-//     if the leader's process has exited. It starts no campaign while a request is open.
+//     if the leader has exited or makes no progress. It starts no campaign while a request is open.
 //  14. A leader pins when its peer has been silent or lagging for most of an election timeout,
 //     and unpins when the peer has been steady for several.
 //  15. A leader whose log holds its own unapplied removal does not pin.

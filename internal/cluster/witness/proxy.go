@@ -55,15 +55,11 @@ type Proxy struct {
 	leaderless int // since there was a sign of a leader
 	silent     int // since the peer was heard
 	lagging    int // since the peer was given goal to reach
-	stalled    int // since the peer's log has grown
-	unacked    int // since the last acknowledgement
 	steady     int // since the peer was silent or lagging
 	pause      int // until a failed pin or unpin is tried again
 
-	peer  uint64
-	match uint64 // View.Match
-	goal  uint64 // an index
-	paced uint64 // match at the last acknowledgement
+	peer uint64
+	goal uint64 // an index
 
 	term    uint64 // in which this node leads; 0 if it does not
 	pinned  bool   // the proxy answers for the witness
@@ -113,7 +109,7 @@ func (p *Proxy) Heard(m *raftpb.Message) {
 	}
 }
 
-// Gone says that the process of node id has exited, so there is no point in waiting for it.
+// Gone says that the process of node id has exited or makes no progress, so there is no point in waiting for it.
 func (p *Proxy) Gone(id uint64) {
 	if id == p.peer {
 		p.silent, p.leaderless, p.steady = p.cfg.ElectionTicks, p.cfg.ElectionTicks, 0
@@ -125,8 +121,6 @@ func (p *Proxy) Tick(v View) {
 	p.follow(v)
 	p.leaderless++
 	p.silent++
-	p.stalled++
-	p.unacked++
 	p.pause = max(0, p.pause-1)
 	if p.term == 0 {
 		return
@@ -148,20 +142,10 @@ func (p *Proxy) patience() int { return p.cfg.ElectionTicks * 7 / 10 }
 // needsPin is rule 14.
 func (p *Proxy) needsPin() bool { return p.peer == 0 || max(p.silent, p.lagging) >= p.patience() }
 
-// outruns reports whether acknowledging so many entries now could keep the peer from catching up.
-// Under load, a pinned leader with the faster disk would stay alone for good. So while the peer's
-// log grows, entries are acknowledged at half its speed, but at least in every other tick.
-func (p *Proxy) outruns(entries uint64) bool {
-	return p.unacked < 2 && max(p.silent, p.stalled) < p.patience() && p.match < p.paced+2*entries
-}
-
 // follow drops what a change of the leader or the peer has made obsolete.
 func (p *Proxy) follow(v View) {
 	if v.Peer != p.peer {
 		p.peer, p.steady = v.Peer, 0
-	}
-	if v.Match != p.match {
-		p.match, p.stalled = v.Match, 0
 	}
 	term := uint64(0)
 	if v.Leader == p.cfg.Node {
@@ -260,9 +244,8 @@ func (p *Proxy) Ready(v View) (responses []*raftpb.Message, request *Request) {
 		request = &Request{Number: p.count, Swap: swap}
 		p.open, p.read = request, nil
 	}
-	if p.pinned && p.term != 0 && v.Synced.Term == p.term && v.Synced.Index > p.acked && !p.outruns(v.Synced.Index-p.acked) {
+	if p.pinned && p.term != 0 && v.Synced.Term == p.term && v.Synced.Index > p.acked {
 		p.acked, p.claimed = v.Synced.Index, v.Synced // rule 9
-		p.paced, p.unacked = p.match, 0
 		p.respond(raftpb.MsgAppResp, p.term).Index = new(p.acked)
 	}
 	responses, p.responses = p.responses, nil
