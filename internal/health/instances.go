@@ -77,6 +77,8 @@ func (p *Reporter) stableFacts() (Node, error) {
 		return n, err
 	}
 	n.Committed, n.Applied, n.Size, n.InUse, n.Alarms = 0, 0, 0, 0, nil
+	p.addProgress(&n)
+	n.Progress.PendingSeconds = 0
 	if c := n.Continuous; c != nil {
 		c.LagSeconds = seconds(c.LagSeconds).Truncate(silenceLimit).Seconds()
 	}

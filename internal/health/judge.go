@@ -36,6 +36,7 @@ func (r *Report) Judge() {
 	if r.Datastore == Cluster {
 		r.judgeCluster()
 		r.judgeLinks()
+		r.judgeSlowLinks()
 	} else if up := r.count(func(n *Node) bool { return n.Serving }); r.Datastore != "" && up > 0 {
 		r.Tolerates = new(up - 1)
 	}
@@ -118,7 +119,7 @@ func (r *Report) judgeCluster() {
 	answering := r.count(func(n *Node) bool { return n.Votes() && n.State == Up })
 	unknown := r.count(func(n *Node) bool { return n.Votes() && n.State == Unknown })
 	if unknown == 0 {
-		sound := r.count(func(n *Node) bool { return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) })
+		sound := r.count((*Node).sound)
 		r.Tolerates = new(max(0, sound-majority))
 	}
 	switch {
@@ -188,6 +189,7 @@ func (r *Report) judgeState(n *Node) {
 			"Run keelson status on that node, or add its client URL to --endpoints.").Unknown = true
 	case n.State == Down:
 		r.judgeDown(n)
+	case n.explained():
 	case r.Datastore == Cluster && n.Role == "":
 		r.add("not-member", n, name+" is not in its own member list: it has not received the cluster's data yet, or was removed.",
 			"Run keelson status on another node. If that lists it, wait until it has the data.")
@@ -246,10 +248,11 @@ func (r *Report) judgeDown(n *Node) {
 		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
 			`and see "Nodes that started empty" in docs/cluster-recovery.md. Otherwise start it at its own address. If its address has changed, see its log.`)
 		return
-	case cause == causeSlowHandshake:
-		next = "Check that it is not paused or overloaded, and that the network to it passes large packets (MTU)."
 	case cause == causeRejected:
 		r.add("down", n, text, "Correct the tokens or peer certificates, if the error names them. The node may be running as part of a healthy majority: ask it for its status.")
+		return
+	case r.running(n):
+		r.add("down", n, text, "It seems to be running, so ask it for its status. "+checkLink)
 		return
 	case r.Datastore == Cluster && n.Name == "":
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
@@ -305,9 +308,7 @@ func (r *Report) judgeResources(n *Node) {
 			"Add the certificate's CA to that file on every node. keelson reads it without a restart.")
 	}
 	r.judgeExpiry(n)
-	if n.Stalled {
-		r.add("disk-stalled", n, "A write to the database of "+n.Label()+" hangs.", "Check the disk of its data directory. The node catches up when the disk responds.")
-	}
+	r.judgeProgress(n)
 	if n.Damaged > 0 {
 		r.add("damage", n, fmt.Sprintf("%s has found damaged values: reading them fails, and so do its backups.", n.Label()),
 			"Follow docs/damage.md: keelson check names the keys and the fix. A restart hides this problem until the values are read again.")

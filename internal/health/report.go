@@ -141,6 +141,8 @@ type Node struct {
 	Purge        *Purge               `json:"purge,omitempty"`          // nil for an older release
 	Witness      *Witness             `json:"witness,omitempty"`
 
+	Progress Progress `json:"progress,omitzero"`
+
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
 	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown

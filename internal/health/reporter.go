@@ -80,8 +80,9 @@ type Reporter struct {
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
 	Refusal    func(peerURLs []string) error // of its certificates by others; may be nil
 	NextBackup func(after time.Time) time.Time
-	Describe   func(*Node) // adds Protection, Archive and the backups' locations; may be nil
-	Dirs       []string    // that hold its data; may be empty strings
+	Describe   func(*Node)     // adds Protection, Archive and the backups' locations; may be nil
+	Progress   func() Progress // may be nil
+	Dirs       []string        // that hold its data; may be empty strings
 
 	gathering atomic.Int32 // reports that are reading Metrics, which is no scrape
 
@@ -126,6 +127,7 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	if noWitness {
 		ctx = WithoutWitness(ctx)
 	}
+	p.addProgress(&self) // first, because a large answer can break a bad link
 	var asking sync.WaitGroup
 	if p.Members != nil {
 		members := p.Members()
@@ -182,6 +184,12 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 		r.hideLocations()
 	}
 	return json.Marshal(r)
+}
+
+func (p *Reporter) addProgress(n *Node) {
+	if p.Progress != nil {
+		n.Progress = p.Progress()
+	}
 }
 
 // fence is Fence with the cause of a timeout: a log retries for longer than a report may take.

@@ -99,7 +99,7 @@ func (r *Report) judgeWitness() bool {
 	hosted := r.judgeLocalWitness()
 	refused := alone == nil && r.judgeRefusal()
 	ready := r.count(func(n *Node) bool {
-		return n.Votes() && n.Serving && (n.Disk == nil || !n.Disk.Full) && n.Witness != nil && n.Witness.usable()
+		return n.sound() && n.Witness != nil && n.Witness.usable()
 	})
 	if r.count(func(n *Node) bool { return n.Votes() && (n.State == Unknown || n.Witness != nil && n.Witness.Late) }) == 0 {
 		if r.Tolerates = new(0); ready == 2 && alone == nil && !hosted && !refused {

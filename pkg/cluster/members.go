@@ -143,6 +143,9 @@ func (n *Node) Reach(ctx context.Context, revision int64) error {
 	}
 }
 
+// ControlConn is PeerConn for a small call that must not wait behind entries or a snapshot.
+func (n *Node) ControlConn(id uint64) *grpc.ClientConn { return n.peers.ControlConn(id) }
+
 // PeerConn returns the connection to the peer port of another member, or nil if there is none.
 func (n *Node) PeerConn(id uint64) *grpc.ClientConn { return n.peers.Conn(id) }
 

@@ -14,7 +14,7 @@ import (
 // Metrics implements driver.Backend.
 func (n *Node) Metrics() []prometheus.Collector {
 	own := []prometheus.Collector{
-		n.trips.seconds, peerTraffic{n.id.Node, n.peers}, witnessMetrics{n},
+		n.trips.seconds, peerTraffic{n.id.Node, n.peers}, witnessMetrics{n}, n.diskTimes.sync, n.diskTimes.write,
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "keelson", Name: "uncompared_nodes_total",
 			Help: "Number of times that the periodic corruption check could not compare a node's data with the leader's data.",
@@ -24,7 +24,7 @@ func (n *Node) Metrics() []prometheus.Collector {
 			Help: "Size of the Raft log's files. A file is removed only after its entries are durable in the database.",
 		}, func() float64 { return float64(n.newest().DiskBytes()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "keelson", Name: "disk_stalled", Help: "1 if a write to this cluster node's database hangs.",
+			Namespace: "keelson", Name: "disk_stalled", Help: "1 if a write to this cluster node's Raft log or database hangs.",
 		}, func() float64 { return truth(n.newest().Stalled()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "etcd_server_heartbeat_send_failures_total",
@@ -57,6 +57,19 @@ func walMetrics() (all []prometheus.Collector) {
 		}
 	}
 	return all
+}
+
+// diskTimes are this node's own writes, by etcd's names and in its buckets.
+type diskTimes struct{ sync, write prometheus.Histogram }
+
+func newDiskTimes() diskTimes {
+	histogram := func(name, help string) prometheus.Histogram {
+		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(0.001, 2, 14)})
+	}
+	return diskTimes{
+		sync:  histogram("etcd_disk_wal_fsync_duration_seconds", "Time to write and sync entries to this node's Raft log."),
+		write: histogram("etcd_disk_backend_commit_duration_seconds", "Time to write applied entries to this node's database."),
+	}
 }
 
 // roundTrips are how long the ways to other nodes and back take, by etcd's name

@@ -69,6 +69,9 @@ type Node struct {
 
 	neighbors neighbors
 
+	diskTimes   diskTimes
+	slowSyncLog jobs.Limiter
+
 	witness  witnessKeeper
 	backfill *backfill.Node // nil without ShareHistory
 

@@ -56,7 +56,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
-		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(),
+		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(),
 	}
 	n.waitsFor.Store(new(waitsForLeader))
 	if err := n.checkClaimed(); err != nil {
@@ -143,6 +143,8 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		SnapshotCount:     n.set.SnapshotCount,
 		Space:             n.space,
 		Logger:            n.log,
+		OnSync:            n.synced,
+		OnDatabaseWrite:   func(took time.Duration) { n.diskTimes.write.Observe(took.Seconds()) },
 		OpenWitness:       witnessbucket.Opener(n.set.s3),
 	}
 	starting := !n.opened

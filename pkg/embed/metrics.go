@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.etcd.io/etcd/pkg/v3/runtime"
 
+	"github.com/keelson-io/keelson/internal/base/latency"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -19,11 +20,18 @@ import (
 func newRegistry(b *backend) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
-		b.commits.requests, b.commits.duration, b.commits.fsync, b.commits.backend, b.commits.slow,
+		b.commits.requests, b.commits.duration, b.commits.slow,
 		b.compactions.records, b.compactions.duration, b.compactions.last,
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
+	if b.node == nil { // a node measures its own disk
+		registry.MustRegister(b.commits.fsync, b.commits.backend)
+	}
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "keelson", Name: "pending_write_seconds",
+		Help: "Age of this server's oldest write that is not yet durable and applied; 0 if there is none.",
+	}, func() float64 { return b.progress().PendingSeconds }))
 	if b.set.MemoryBytes > 0 {
 		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "keelson", Name: "memory_limit_bytes",
@@ -85,12 +93,13 @@ func fileDescriptors() []prometheus.Collector {
 const slowCommit = 100 * time.Millisecond
 
 // commitMetrics are about the batches of writes. What etcd does in two steps,
-// fsync its log and later commit to its database, is one here: its dashboards
+// fsync its log and later commit to its database, is one outside a cluster: its dashboards
 // and alerts find the same time under both names.
 type commitMetrics struct {
 	requests, duration prometheus.Histogram
 	fsync, backend     prometheus.Histogram // duration by etcd's names, in its buckets
 	slow               prometheus.Counter
+	recent             latency.Meter
 }
 
 func newCommitMetrics() *commitMetrics {
@@ -192,6 +201,7 @@ func (m *commitMetrics) observe(requests int, took time.Duration) {
 	for _, h := range []prometheus.Histogram{m.duration, m.fsync, m.backend} {
 		h.Observe(took.Seconds())
 	}
+	m.recent.Observe(time.Now(), took)
 	if took > slowCommit {
 		m.slow.Add(float64(requests))
 	}

@@ -22,7 +22,8 @@ import (
 type (
 	hasRoster interface{ Roster() driver.Roster }
 	hasPeers  interface {
-		PeerConn(id uint64) *grpc.ClientConn
+		ControlConn(id uint64) *grpc.ClientConn
+		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)
 		History() uint64
@@ -37,7 +38,8 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	p := &health.Reporter{
 		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
 		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal, Describe: s.describeProtection,
-		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
+		Progress: b.progress,
+		Self:     health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
 	}
 	p.Acknowledge = func(ctx context.Context) {
 		s.set.backups.Acknowledge(ctx)
@@ -61,7 +63,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
-			p.Conn, p.Witness, p.Formation, p.History = n.PeerConn, n.CheckWitness, n.Formation, n.History
+			p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
 			p.MovedTo = n.MovedTo
 			p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		}

@@ -47,6 +47,7 @@ func (s *Server) build() error {
 		Report:               s.reporter.Report,
 		Leader:               s.backend.leader,
 		CheckJobs:            s.backend.jobs.Check,
+		CheckWrites:          s.backend.checkWrites,
 		WritesRefused:        s.writesRefused,
 		ClientClusterID:      s.clusterID.Load,
 		MemberID:             s.backend.memberID,

@@ -39,6 +39,7 @@ func (s *Server) routes(metrics http.Handler) http.Handler {
 		{"linearizable_read", s.checkLinearizable},
 		{"non_learner", s.checkLearner},
 		{"serializable_read", s.checkSerializable},
+		{writeCheck, s.checkWrites},
 	})
 	handleGet(mux, "/version", s.serveVersion)
 	handleGet(mux, "/debug/vars", s.serveDebugVars)
@@ -46,8 +47,15 @@ func (s *Server) routes(metrics http.Handler) http.Handler {
 	return mux
 }
 
-// jobsCheck is the only check that etcd lacks. Reports list it only when it fails.
-const jobsCheck = "background_jobs"
+// The checks that etcd lacks. Reports list them only when they fail.
+const jobsCheck, writeCheck = "background_jobs", "write"
+
+func (s *Server) checkWrites(context.Context) error {
+	if s.cfg.CheckWrites == nil {
+		return nil
+	}
+	return s.cfg.CheckWrites()
+}
 
 func (s *Server) checkJobs(essentialOnly bool) error {
 	if s.cfg.CheckJobs == nil {
@@ -194,7 +202,7 @@ func (s *Server) serveChecks(w http.ResponseWriter, r *http.Request, kind string
 		if err != nil {
 			failed = true
 			fmt.Fprintf(&report, "[-]%s failed: %v\n", c.name, err)
-		} else if c.name != jobsCheck {
+		} else if c.name != jobsCheck && c.name != writeCheck {
 			fmt.Fprintf(&report, "[+]%s ok\n", c.name)
 		}
 	}

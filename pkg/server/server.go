@@ -98,6 +98,10 @@ type Config struct {
 	// only about those that are essential to clients.
 	CheckJobs func(essentialOnly bool) error
 
+	// CheckWrites, if set, returns an error while this server's writes hang. Only /readyz asks: a
+	// restart would not help.
+	CheckWrites func() error
+
 	// WritesRefused, if set, returns why the datastore refuses writes, or "". /readyz shows that to
 	// anybody, but does not fail: reads may work, and other servers would refuse writes as well.
 	WritesRefused func() string

@@ -49,7 +49,10 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		}
 		switch {
 		case len(requests) > 0:
-			if err := s.commit(background, &group{requests: requests}); err != nil {
+			s.queue.committing.Begin(time.Now())
+			err := s.commit(background, &group{requests: requests})
+			s.queue.committing.Discard()
+			if err != nil {
 				return err
 			}
 		case stopping:
@@ -68,6 +71,9 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		}
 	}
 }
+
+// Pending returns how long the committer has been working on its current batch; 0 if it has none.
+func (s *Store) Pending() time.Duration { return s.queue.committing.Read(time.Now()).Age }
 
 // group is the requests of one batch, across the attempts to commit it.
 type group struct {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/latency"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/tracing"
@@ -50,6 +51,8 @@ type queue struct {
 	bytes   *share.Room
 	wake    chan struct{} // 1 buffered: the committer may have something to do
 	stopped chan struct{} // closed when the committer has stopped
+
+	committing latency.Meter
 
 	mu       sync.Mutex
 	requests []*request

@@ -39,6 +39,7 @@ type Disk struct {
 
 	listener *net.UnixListener
 	serving  sync.WaitGroup
+	hung     sync.RWMutex // syncs wait while it is locked
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -87,6 +88,12 @@ func (d *Disk) Fail(err syscall.Errno, calls []uintptr, match func(path string) 
 		}
 		return 0
 	}
+}
+
+// Hang makes all syncs wait until resume is called, which may happen more than once.
+func (d *Disk) Hang() (resume func()) {
+	d.hung.Lock()
+	return sync.OnceFunc(d.hung.Unlock)
 }
 
 // Heal lets all calls succeed again.
@@ -149,6 +156,8 @@ const (
 // serve answers the calls of one process until the process or the test ends.
 func (d *Disk) serve(fd int) {
 	defer func() { _ = unix.Close(fd) }()
+	var syncs sync.WaitGroup
+	defer syncs.Wait()
 	for {
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 		n, err := unix.Poll(ready, 200)
@@ -167,13 +176,25 @@ func (d *Disk) serve(fd int) {
 		if _, _, err := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), receive, uintptr(unsafe.Pointer(&call))); err != 0 {
 			continue // the caller has died or was interrupted
 		}
-		answer := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		if failure := d.decide(&call); failure != 0 {
-			answer.errno, answer.flags = -int32(failure), 0
+		if !slices.Contains(Sync, uintptr(call.nr)) {
+			d.answer(fd, &call)
+			continue
 		}
-		// An error means that the caller does not wait any more.
-		_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(fd), send, uintptr(unsafe.Pointer(&answer)))
+		syncs.Go(func() {
+			d.hung.RLock()
+			defer d.hung.RUnlock()
+			d.answer(fd, &call)
+		})
 	}
+}
+
+func (d *Disk) answer(fd int, call *notification) {
+	answer := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+	if failure := d.decide(call); failure != 0 {
+		answer.errno, answer.flags = -int32(failure), 0
+	}
+	// An error means that the caller does not wait any more.
+	_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(fd), send, uintptr(unsafe.Pointer(&answer)))
 }
 
 func (d *Disk) decide(call *notification) syscall.Errno {

@@ -1,0 +1,106 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// slowSync is the limit for three syncs in a row. docs/status.md lists it.
+const slowSync = 400 * time.Millisecond
+
+const checkLink = "Check that it is not paused or overloaded, and that the network to it passes large packets (MTU)."
+
+// Progress is a server's own measurement of how well it works. It is empty for an older release.
+type Progress struct {
+	SyncSeconds    float64 `json:"sync_seconds,omitempty"`    // the fastest of its last three syncs
+	PendingSeconds float64 `json:"pending_seconds,omitempty"` // the age of its oldest pending write
+	Blocked        string  `json:"blocked,omitempty"`         // why it cannot write
+
+	Hears     []string  `json:"hears,omitempty"`      // IDs of the members that send it messages
+	SlowLinks []string  `json:"slow_links,omitempty"` // those of them that answer its probes late or never
+	Snapshot  *Transfer `json:"snapshot,omitempty"`   // that it is receiving
+	Takeover  *Takeover `json:"takeover,omitempty"`   // by which it became the leader
+}
+
+// Transfer is the progress of a snapshot. Total is an estimate.
+type Transfer struct {
+	Received int64 `json:"received_bytes"`
+	Total    int64 `json:"total_bytes"`
+}
+
+// Takeover is the replacement of a leader that held up writes.
+type Takeover struct {
+	From       string  `json:"from"` // its ID
+	Cause      string  `json:"cause"`
+	AgoSeconds float64 `json:"ago_seconds"`
+}
+
+// running reports whether a node that has not answered shows signs of life.
+func (r *Report) running(n *Node) bool {
+	heard := r.count(func(o *Node) bool { return slices.Contains(o.Progress.Hears, n.ID) }) > 0
+	return heard || n.cause() == causeSlowHandshake
+}
+
+// sound reports whether a majority can count on n.
+func (n *Node) sound() bool {
+	full := n.Disk != nil && n.Disk.Full
+	return n.Votes() && n.Serving && !full && n.Progress.Blocked == ""
+}
+
+// explained reports whether judgeProgress names the reason why n does not serve.
+func (n *Node) explained() bool { return n.Stalled || n.Progress.Snapshot != nil }
+
+func (r *Report) judgeProgress(n *Node) {
+	switch p, name := n.Progress, n.Label(); {
+	case n.Stalled:
+		r.add("disk-stalled", n, "A write to the disk of "+name+" hangs.",
+			"Check the disks of its data directory and any --wal-dir. The node catches up when the disk responds.")
+	case p.Snapshot != nil:
+		received, total := printable.Bytes(p.Snapshot.Received), printable.Bytes(max(p.Snapshot.Received, p.Snapshot.Total))
+		r.add("snapshot", n, fmt.Sprintf("%s is receiving a snapshot of the cluster's data: %s of about %s.", name, received, total),
+			"Wait, and keep it running. It serves once it has checked the data and caught up.")
+	case seconds(p.SyncSeconds) >= slowSync:
+		r.add("disk-slow", n, fmt.Sprintf("The disk of %s is slow: a sync takes %.1f s.", name, p.SyncSeconds),
+			"Stop other programs that keep this disk busy, raise its I/O limit, or replace it. This clears with the next fast sync.")
+	case p.Blocked != "" && n.Serving && n.WriteError == "":
+		r.add("write-stalled", n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
+			"Check the disk, database or network that this names. Writes resume by themselves.")
+	}
+	if t := n.Progress.Takeover; t != nil && seconds(t.AgoSeconds) < day && r.Node(t.From) != nil {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s took over as the leader %s ago. %s was holding up writes, because of %s.",
+			n.Label(), units.Span(seconds(t.AgoSeconds)), r.Node(t.From).Label(), t.Cause))
+	}
+}
+
+// judgeSlowLinks names the node that all slow links have in common, or else each link.
+func (r *Report) judgeSlowLinks() {
+	var links [][2]*Node
+	for i := range r.Nodes {
+		for j := range i {
+			if a, b := &r.Nodes[j], &r.Nodes[i]; a.waitsFor(b) || b.waitsFor(a) {
+				links = append(links, [2]*Node{a, b})
+			}
+		}
+	}
+	const next = "Check the network for packet loss, too little bandwidth and a wrong MTU, and the machines for a lack of CPU."
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		if len(links) > 1 && !slices.ContainsFunc(links, func(link [2]*Node) bool { return link[0] != n && link[1] != n }) {
+			r.add("link-slow", n, "The network link of "+n.Label()+" is slow, or drops large packets.", next)
+			return
+		}
+	}
+	for _, link := range links {
+		r.add("link-slow", nil, fmt.Sprintf("The link between %s and %s is slow, or drops large packets.", link[0].Label(), link[1].Label()), next)
+	}
+}
+
+// waitsFor reports whether the link from n to o is slow, and no other problem covers that. A snapshot fills any link.
+func (n *Node) waitsFor(o *Node) bool {
+	covered := o.State != Up || n.misses(o) || n.Progress.Snapshot != nil || o.Progress.Snapshot != nil
+	return !covered && slices.Contains(n.Progress.SlowLinks, o.ID)
+}

@@ -1,0 +1,33 @@
+package embed
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/pkg/server"
+)
+
+// progress returns how well this server works, for status, /readyz and the metrics.
+func (b *backend) progress() (p health.Progress) {
+	awaited := "the database"
+	if n, ok := b.node.(hasPeers); ok {
+		p, awaited = n.Vitals(), "its disk or for a majority of the nodes"
+	} else if b.set.place.Directory() != "" {
+		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"
+	}
+	p.PendingSeconds = max(p.PendingSeconds, b.newest().store.Pending().Seconds())
+	if p.Blocked == "" && p.PendingSeconds >= server.DefaultRequestTimeout.Seconds() {
+		p.Blocked = fmt.Sprintf("a write has waited over %v for %s", server.DefaultRequestTimeout, awaited)
+	}
+	return p
+}
+
+// checkWrites is server.Config.CheckWrites.
+func (b *backend) checkWrites() error {
+	if cause := b.progress().Blocked; cause != "" {
+		return errors.New("this server cannot write: " + cause)
+	}
+	return nil
+}
