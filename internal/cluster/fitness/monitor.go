@@ -135,10 +135,6 @@ func (m *Monitor) due(verdict Verdict) bool {
 }
 
 func (m *Monitor) probes(now time.Time, verdict Verdict) (probes []Probe) {
-	interval := m.view.Election / 4
-	if verdict.Cause != "" {
-		interval = 0
-	}
 	for _, id := range m.view.targets() {
 		p, probe := m.peers[id], Probe{To: id}
 		switch {
@@ -146,7 +142,7 @@ func (m *Monitor) probes(now time.Time, verdict Verdict) (probes []Probe) {
 			continue
 		case m.due(verdict) && id != m.view.Leader && !m.proven(now, p, verdict) && !now.Before(p.rest):
 			probe.Bytes = m.trialBytes(verdict)
-		case id == m.view.Witness || now.Sub(p.sent) < interval:
+		case id == m.view.Witness || now.Sub(p.sent) < m.interval(id, verdict):
 			continue
 		}
 		if !p.failing {
@@ -156,6 +152,19 @@ func (m *Monitor) probes(now time.Time, verdict Verdict) (probes []Probe) {
 		probes = append(probes, probe)
 	}
 	return probes
+}
+
+// interval returns the time between two probes of node id. A slow link gets fewer, since they add to its load.
+func (m *Monitor) interval(id uint64, verdict Verdict) time.Duration {
+	v := m.view
+	longest, paced := v.Election*3/4, 4*v.Reports[v.Self].Links[id].Least
+	switch {
+	case verdict.Cause != "":
+		return min(longest, paced)
+	case id == v.Leader || v.Leader == 0 || m.peers[id].failing:
+		return min(longest, max(v.Election/4, paced))
+	}
+	return longest
 }
 
 func (m *Monitor) trialBytes(verdict Verdict) int {
