@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
@@ -64,22 +66,36 @@ func (l *Lessor) inheritExpired(ctx context.Context) (expired []int64, ok bool) 
 	return expired, true
 }
 
+const maxLookups = 1000
+
 func (l *Lessor) expiredBefore(ctx context.Context) ([]int64, error) {
 	ids, err := l.shared.ExpiredLeases(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var expired []int64
-	for _, id := range ids {
-		exists, err := l.shared.LeaseExists(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		if exists {
+	// Side by side, the lookups share their round trips.
+	exists := make([]bool, len(ids))
+	var lookups errgroup.Group
+	lookups.SetLimit(maxLookups)
+	for i, id := range ids {
+		lookups.Go(func() (err error) {
+			exists[i], err = l.shared.LeaseExists(ctx, id)
+			return err
+		})
+	}
+	if err := lookups.Wait(); err != nil {
+		return nil, err
+	}
+	var expired, revoked []int64
+	for i, id := range ids {
+		if exists[i] {
 			expired = append(expired, id)
 		} else {
-			l.forget(ctx, id)
+			revoked = append(revoked, id)
 		}
+	}
+	if len(revoked) > 0 {
+		l.forget(ctx, revoked...)
 	}
 	return expired, nil
 }

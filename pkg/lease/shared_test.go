@@ -332,3 +332,26 @@ func TestSharedTimeToLive(t *testing.T) {
 		}
 	})
 }
+
+// distant is a meeting whose lookups take a round trip.
+type distant struct{ *meeting }
+
+func (d distant) LeaseExists(ctx context.Context, id int64) (bool, error) {
+	time.Sleep(10 * time.Millisecond)
+	return d.meeting.LeaseExists(ctx, id)
+}
+
+// TestInheritMany: a new primary does not pay a round trip for each lease that its predecessor has left behind.
+func TestInheritMany(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _, _ := newMeeting()
+		for id := range int64(2000) {
+			m.expired[id], m.exists[id] = true, id%2 == 0
+		}
+		began := time.Now()
+		expired, err := New(m.revoke, Options{Shared: distant{m}}).expiredBefore(t.Context())
+		if took := time.Since(began); err != nil || len(expired) != 1000 || len(m.expired) != 1000 || took > time.Second {
+			t.Errorf("%d expired leases and %d notes after %v: %v", len(expired), len(m.expired), took, err)
+		}
+	})
+}
