@@ -20,7 +20,7 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 			return nil, err
 		}
 		own = s.newEvaluation(&others.state, others.value)
-		if !g.isolated {
+		if !g.isolated && time.Since(start) < maxExtendWait {
 			s.extend(g)
 		}
 		// The callers read missing values: waiting instances may occupy all connections of a pooler.
@@ -50,6 +50,9 @@ func (s *Store) publishBoth(ctx context.Context, others, own *evaluation, reques
 		return err
 	})
 }
+
+// maxExtendWait keeps a slow link from starting over: it has spent the wait on sending the group's values.
+const maxExtendWait = time.Second
 
 // extend adds the requests that have arrived while g waited, and spares them a whole round.
 func (s *Store) extend(g *group) {

@@ -36,7 +36,8 @@ type Append struct {
 	Records     []eventlog.Record
 	Rows        []eventlog.Row // of Records; the first has the batch id
 	Bytes       int64          // counted against the quota
-	InTurn      bool           // the connection has begun a turn, which the append commits
+	Hold        *Hold          // of the rebase, or of the turn that the append commits; nil for a plain append
+	Staged      []int64        // nil, or for each row the number of its staged value, or 0
 	Rebase      *Rebase        // nil if the head must be Base
 }
 
@@ -59,7 +60,17 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 		if err != nil {
 			return err
 		}
-		return l.compareAndAppend(ctx, a)
+		if err = l.awaitLull(ctx, a); err == nil {
+			began := time.Now()
+			err = l.compareAndAppend(ctx, a)
+			if errors.Is(err, eventlog.ErrStale) || err == nil && time.Since(began) < transferTime { // a slow commit is not the link's fault
+				l.noteTransfer(a.Bytes, 0, began)
+			}
+		}
+		if errors.Is(err, eventlog.ErrStale) {
+			l.keepForStaging(a)
+		}
+		return err
 	})
 }
 
@@ -214,7 +225,7 @@ func (l *Log) doubt() {
 
 // appended records that a is in the log. total is the result of Conn.Append.
 func (l *Log) appended(a *Append, total int64) {
-	l.slowTurn.Store(false)
+	l.unsent.Store(nil)
 	l.mu.Lock()
 	l.seen.Learn(a.Place, true)
 	l.guard = a.Guard // a failover may have lowered it

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Compact implements eventlog.Log.
@@ -73,6 +74,28 @@ func (l *Log) ReportNow() {
 	}
 }
 
+// target is a head that this instance has yet to read.
+type target struct {
+	position eventlog.Position
+	since    time.Time
+}
+
+// lag returns how long this instance has been trying to reach its target. It sets the next one once it has.
+func (l *Log) lag() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.seen.Given.Position >= min(l.target.position, l.polled) { // a failover may lower the head
+		l.target = target{l.polled, time.Now()}
+	}
+	return time.Since(l.target.since)
+}
+
+// maxLag is the lag at which an instance stops reporting, and so counts as absent. If its link carries reports
+// but not the log, it would otherwise hold back compaction until the database is full.
+func maxLag() time.Duration { return 6 * heartbeat.Limit() }
+
+var errFarBehind = errors.New("this instance cannot keep up with the log, so compaction does not wait for it: check its link to the database")
+
 // idleReportInterval applies while an instance is alone and has nothing new to report.
 const idleReportInterval = sharedlog.ReaderTerm / 3
 
@@ -92,6 +115,10 @@ func (l *Log) reportLoop(ctx context.Context) {
 		}
 		if err := l.sweepErr.Swap(nil); err != nil {
 			l.reportJob(ctx, jobs.DeadSessions, *err)
+		}
+		if l.lag() > maxLag() {
+			l.reportJob(ctx, jobs.Progress, errFarBehind)
+			return
 		}
 		seq := l.Seen().Given.Seq
 		if seq == reportedSeq && !l.Others.Load() && time.Since(reported) < idleReportInterval {

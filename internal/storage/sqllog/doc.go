@@ -39,6 +39,16 @@
 // the missed batches have changed only other keys, appends after them, returns them and commits
 // (rebase.go). The lock is held for the commit alone.
 //
+// # Slow instances
+//
+// A plain append arrives whole before it takes the lock. In a turn or a rebase, the database waits for the
+// instance while it has the lock. Three rules bound what that costs the others, whatever the cause:
+//
+//   - A holder that keeps the database waiting for a second or two loses its session (liveness.go).
+//   - A holder transfers only what its link has been carrying in 250 ms. It reads the rest, and stages its
+//     values in the session, before it queues (stage.go).
+//   - An instance whose holds are slow rests between them, and leaves the lock free most of the time (pace.go).
+//
 // # An unknown commit
 //
 // When the connection breaks, the statement may be committed, lost, or still in flight. Tail
@@ -65,12 +75,13 @@
 // The instance named in the lessor row keeps the deadlines. Another may take the row when
 // its term is over. ExpireLeases locks the row while it decides, so the next lessor and
 // every renewal see the decision, and an instance that wakes up late can decide nothing.
+// Package duty makes a lessor resign that cannot do its work (role.go).
 //
 // # Compaction
 //
 // Every instance deletes the records that its store has freed; the first to delete a record
 // counts it. No instance deletes a record that another has not read, as long as that one
-// reports its progress.
+// reports its progress. An instance that is a minute behind stops reporting.
 //
 // # Dead instances
 //

@@ -82,7 +82,7 @@ type Pool interface {
 	BeginImport(ctx context.Context) (ImportTx, error)
 	// RequestReports asks other instances to report now, if the database can notify them.
 	RequestReports()
-	// EndDeadSessions ends sessions that hold locks for a silent client, where the database's
+	// EndDeadSessions ends sessions that hold locks for a silent or slow client, where the database's
 	// own timeouts do not. It returns their ids.
 	EndDeadSessions(ctx context.Context) ([]int64, error)
 	// Reset discards the pooled connections.
@@ -172,7 +172,7 @@ type Reader interface {
 	// Head fails on a read-only server, which may have old data.
 	Head(ctx context.Context) (Head, error)
 	// Tail reads the next page for t. Provisional means that it may not be durable yet.
-	Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error)
+	Tail(ctx context.Context, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
 	// Fetch adds rows to f, and fills in lineage from the same state if there are any.
 	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error
 }
@@ -184,13 +184,16 @@ type Writer interface {
 	// total is the number of bytes ever appended, or 0 if the database does not return it.
 	// Unless an error is Final, NotDone or ErrUnavailable, the outcome is unknown.
 	Append(ctx context.Context, a *Append) (total int64, err error)
-	// BeginTurn begins a transaction, queues for the lock on the head, and then is Tail, in one
-	// round trip if possible. The database ends the session if its client is silent for silence.
-	// An Append with InTurn commits the transaction.
-	BeginTurn(ctx context.Context, t *sharedlog.Tail, silence time.Duration) (p *sharedlog.Page, provisional bool, err error)
-	// AbortTurn follows every BeginTurn that has not led to a commit. It rolls back, or else
-	// discards the connection.
-	AbortTurn(ctx context.Context)
+	// Stage begins the transaction of a turn without a lock, and sends the first h.Staged values, as many
+	// as the database can take. They last until the turn ends.
+	Stage(ctx context.Context, h *Hold, values [][]byte) error
+	// BeginTurn begins a transaction unless Stage has, queues for the lock on the head, and then is Tail,
+	// in one round trip if possible. An Append with h commits the transaction.
+	BeginTurn(ctx context.Context, h *Hold, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
+	// AbortTurn ends every turn that has not led to a commit. It rolls back, or else discards the connection.
+	AbortTurn(ctx context.Context, h *Hold)
+	// Exclusively is Transaction for an fn that locks the head. Its client may be silent for only MaxSilence.
+	Exclusively(ctx context.Context, fn func() error) error
 	// RaiseGuard raises the guard durably. It returns the new one, or 0 if it is not known.
 	RaiseGuard(ctx context.Context) (guard int64, err error)
 	// Insert inserts the rows of a in the caller's transaction. It does not change the head.

@@ -1,6 +1,7 @@
 package sqllog_test
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"testing"
@@ -9,16 +10,18 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // transfer is a write that sends or receives a large value while it has the head's lock.
-type transfer struct{ rebased, sending bool }
+type transfer struct {
+	rebased, sending bool
+	size             int // of the value that it sends, if not the default
+}
 
 // start returns when the transfer is stuck in r, or nil if it has ended earlier. The survivor can append after p.head.
-func (c transfer) start(t *testing.T, p *pair, r *relay, prepare func(eventlog.Log)) <-chan error {
+func (c transfer) start(t *testing.T, p *pair, r *relay) <-chan error {
 	t.Helper()
 	own, missed := putsAt(p.head, "own"), putsAt(p.head, "missed")
 	var write func(context.Context) error
@@ -30,7 +33,6 @@ func (c transfer) start(t *testing.T, p *pair, r *relay, prepare func(eventlog.L
 		}
 	} else {
 		log := p.load(t, r.url, sharedtest.Quiet())
-		prepare(log)
 		own = putsAt(headOf(missed), "own")
 		write = func(ctx context.Context) error {
 			return log.(sqllog.Operations).AppendInTurn(ctx, missed.Base, func([]eventlog.Batch) (*eventlog.Batch, error) { return own, nil })
@@ -38,7 +40,7 @@ func (c transfer) start(t *testing.T, p *pair, r *relay, prepare func(eventlog.L
 	}
 	if c.sending {
 		// More than the relay reads at once, but small, because encoding it counts as silence.
-		own.Records[0].Value = make([]byte, 128<<10)
+		own.Records[0].Value = make([]byte, cmp.Or(c.size, 128<<10))
 	} else {
 		missed.Records[0].Value = make([]byte, 3<<20) // fills the sockets
 	}
@@ -64,7 +66,10 @@ func TestFrozenTransfer(t *testing.T) {
 	t.Cleanup(func() { heartbeat.SetLimit(0) })
 	eachDeployment(t, func(t *testing.T, d database) {
 		t.Parallel()
-		for name, c := range map[string]transfer{"turn receives": {}, "turn sends": {sending: true}, "rebase receives": {rebased: true}, "rebase sends": {true, true}} {
+		for name, c := range map[string]transfer{
+			"turn receives": {}, "turn sends": {sending: true},
+			"rebase receives": {rebased: true}, "rebase sends": {rebased: true, sending: true},
+		} {
 			if d.pg == nil && c.rebased {
 				continue
 			}
@@ -72,30 +77,10 @@ func TestFrozenTransfer(t *testing.T) {
 				var p *pair
 				testaid.Eventually(t, "the transfer begins before a busy machine has cost it the lock", func() bool {
 					p = newPair(t, d.fresh())
-					return c.start(t, p, newRelay(t, p.url(p.name)), func(eventlog.Log) {}) != nil
+					return c.start(t, p, newRelay(t, p.url(p.name))) != nil
 				})
 				testaid.Must(t, p.put(t.Context(), p.survivor))
 			})
 		}
 	})
-}
-
-// TestSlowTransfer: after an instance has lost its turn, the others wait for its next one.
-func TestSlowTransfer(t *testing.T) {
-	tier.Full(t)
-	heartbeat.SetLimit(time.Hour)
-	defer heartbeat.SetLimit(0)
-	p := newPair(t, sharedServer(t, "postgres").fresh())
-	r := newRelay(t, p.url(p.name))
-	result := transfer{}.start(t, p, r, func(log eventlog.Log) {
-		if putInTurn(t.Context(), log, 1, "lost", func() { p.exec(t, "SELECT FROM NAME.head FOR UPDATE") }) == nil {
-			t.Fatal("the turn was not cut short")
-		}
-	})
-	if result == nil {
-		t.FailNow()
-	}
-	time.AfterFunc(4*sqllog.TurnSilence, func() { close(r.resume) })
-	testaid.Must(t, putInTurn(t.Context(), p.survivor, p.head.Position, "waiting", nil))
-	testaid.Must(t, <-result)
 }

@@ -99,6 +99,7 @@ func (l *Log) observeHead(h Head) {
 	l.size.Freed.Store(h.Freed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.polled = h.Position
 	if h.Position >= l.counted {
 		l.counted = h.Position
 		l.size.Appended.Store(h.Appended)

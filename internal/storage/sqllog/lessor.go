@@ -22,7 +22,14 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 	// A lessor without other instances skips every second renewal. It then notices an outage
 	// one interval later, which is still well within its term.
 	var renewed time.Time
+	self := candidate{log: l}
 	claim := func(ctx context.Context, first bool) (bool, error) {
+		if first && self.waits(periodic(ctx)) {
+			return false, nil
+		}
+		if !first && l.resigning.Load() {
+			return false, nil
+		}
 		asked := time.Now()
 		if !first && !l.Others.Load() && asked.Sub(renewed) < sharedlog.ClaimInterval*3/2 {
 			return true, nil
@@ -30,6 +37,9 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 		held, err := l.Claim(periodic(ctx), first)
 		if held {
 			renewed = asked
+		}
+		if held && first {
+			self.win()
 		}
 		return held, err
 	}

@@ -68,9 +68,9 @@ func (l *Log) watchLocks() (done func()) {
 	timer := time.AfterFunc(interval, func() {
 		l.Spawn(func() {
 			for {
-				l.endDeadSessions(context.Background(), interval)
+				l.endDeadSessions(context.Background(), interval/2)
 				select {
-				case <-time.After(interval):
+				case <-time.After(interval / 8): // another call may just have looked
 				case <-returned:
 					return
 				case <-l.Done():

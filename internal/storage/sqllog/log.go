@@ -71,11 +71,14 @@ type Log struct {
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
-	slowTurn  atomic.Bool                   // see TurnSilence
+	unsent    atomic.Pointer[unsent]        // for the next turn
 	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
+
+	resigning  atomic.Bool               // see duty.Role
+	standsBack atomic.Pointer[time.Time] // until then
 
 	refused    atomic.Pointer[refusedConnection]
 	retried    atomic.Pointer[failedAttempt] // the latest one
@@ -87,6 +90,9 @@ type Log struct {
 	mu      sync.Mutex
 	seen    sharedlog.Past    // mu
 	swept   time.Time         // mu; when endDeadSessions last ran
+	pace    pace              // mu
+	polled  eventlog.Position // mu; the head at the last query
+	target  target            // mu
 	guard   int64             // mu
 	inDoubt bool              // mu; an Append has returned but may still be in flight
 	counted eventlog.Position // mu; size.Appended includes the batches up to here
@@ -98,6 +104,7 @@ func New(cfg Config) *Log {
 	l := &Log{
 		Life: sharedlog.NewLife(cfg.Logger), Status: sharedlog.NewStatus(), Config: cfg,
 		Instance:   rand.Text(),
+		pace:       pace{up: unlimited, down: unlimited},
 		readers:    make(chan struct{}, cfg.Conns-reservedConns),
 		scans:      make(chan struct{}, MaxScans),
 		scanStarts: make(chan struct{}, cfg.ScanStarts),

@@ -91,7 +91,7 @@ func (l *Log) compacted(ctx context.Context) (int64, error) {
 // newEpoch raises the revision above everything in seen if the database has lost part of
 // it, unless another instance already has. proven means that the loss is certain.
 func (l *Log) newEpoch(ctx context.Context, c Conn, seen *sharedlog.Past, proven bool) error {
-	return c.Transaction(ctx, func() error {
+	return c.Exclusively(ctx, func() error {
 		h, err := l.lockHead(ctx, c)
 		if err != nil {
 			return err

@@ -67,18 +67,37 @@ func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
 // TailPage is Conn.Tail with retries.
 func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
-		p, provisional, err = c.Tail(ctx, t)
+		p, provisional, err = l.readUnlocked(ctx, c, t)
 		return err
 	})
 	return p, provisional, err
 }
 
+// readUnlocked reads a page that takes about a second at most. With a fixed size, an instance on a thin link
+// would time out on the same page forever.
+func (l *Log) readUnlocked(ctx context.Context, c Conn, t *sharedlog.Tail) (*sharedlog.Page, bool, error) {
+	began := time.Now()
+	p, provisional, err := c.Tail(ctx, PageQuery{Tail: t, bytes: l.currentPace().down * budget(time.Second/transferTime)})
+	if p != nil {
+		l.noteTransfer(0, rowBytes(p.Rows), began)
+	}
+	return p, provisional, err
+}
+
+// PageQuery asks for the next page of a Tail.
+type PageQuery struct {
+	*sharedlog.Tail
+	bytes  budget
+	strict bool // omit the record that exceeds bytes, even if it is the first
+}
+
 // ReadPage runs the query for t's next page, which starts at seq from.
-func ReadPage(ctx context.Context, q Querier, sql string, t *sharedlog.Tail, from any) (p *sharedlog.Page, provisional bool, err error) {
+func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any) (p *sharedlog.Page, provisional bool, err error) {
 	p = &sharedlog.Page{}
 	var seq *int64 // NULL in the only row of an empty page
 	var r eventlog.Row
-	err = q.Each(ctx, sql, []any{int64(t.After), from, t.Rows(), int64(eventlog.ReadBytes)}, []any{
+	rows, bytes := min(t.Rows(), int(t.bytes/RowOverhead)), min(int64(t.bytes), eventlog.ReadBytes)
+	err = q.Each(ctx, sql, []any{int64(t.After), from, rows, t.strict, bytes}, []any{
 		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
 	}, func() error {
 		if seq != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -31,11 +32,21 @@ func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms re
 		if err != nil {
 			return err
 		}
+		if l.exceedsBudget(a, nil) || !l.awaitShare(ctx) {
+			l.keepForStaging(a)
+			return errNotRebased
+		}
+		terms.Headroom = min(terms.Headroom, int64(l.currentPace().down))
 		a.Rebase = &Rebase{Terms: terms, Headers: rebase.NewHeaders(batch, a.Rows), Past: past}
 		if a.Rebase.Headers == nil {
 			return errNotRebased
 		}
+		a.Hold = &Hold{began: time.Now(), sent: a.Bytes}
 		total, err := l.send(ctx, a)
+		l.noteHold(a.Hold, err)
+		if err != nil {
+			l.keepForStaging(a)
+		}
 		if errors.Is(err, ErrRefused) || errors.Is(err, eventlog.ErrRejected) {
 			return errNotRebased
 		}

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,6 +29,8 @@ type relay struct {
 	pauseAfter     atomic.Int64
 	paused, resume chan struct{}
 	ended          <-chan struct{} // with the test
+
+	onPiece atomic.Pointer[func()] // see throttle
 
 	delay    atomic.Int64 // nanoseconds added to each message from the client
 	messages atomic.Int64 // from the client; for small ones, that is the number of round trips
@@ -89,6 +92,32 @@ func newRelay(t *testing.T, target string) *relay {
 	return r
 }
 
+// throttle calls each and pauses before every piece of a large message, in both directions.
+func (r *relay) throttle(pause time.Duration, each func()) {
+	r.onPiece.Store(new(func() {
+		each()
+		select {
+		case <-time.After(pause):
+		case <-r.ended:
+		}
+	}))
+}
+
+func (r *relay) forward(to net.Conn, data []byte) {
+	const pieceBytes = 8 << 10
+	onPiece := r.onPiece.Load()
+	if onPiece == nil {
+		_, _ = to.Write(data)
+		return
+	}
+	for piece := range slices.Chunk(data, pieceBytes) {
+		if len(piece) > pieceBytes*3/4 {
+			(*onPiece)()
+		}
+		_, _ = to.Write(piece)
+	}
+}
+
 // pause counts n bytes of a large message.
 func (r *relay) pause(n int) {
 	if n < 1024 {
@@ -126,7 +155,7 @@ func (r *relay) up(client, server net.Conn, last *atomic.Bool) {
 				data = data[:i+len(copyEnd)]
 			}
 		}
-		_, _ = server.Write(data) // down notices a failure
+		r.forward(server, data) // down notices a failure
 	}
 }
 
@@ -143,6 +172,6 @@ func (r *relay) down(server, client net.Conn, last *atomic.Bool) {
 			return
 		}
 		r.pause(n)
-		_, _ = client.Write(buffer[:n]) // up notices a failure
+		r.forward(client, buffer[:n]) // up notices a failure
 	}
 }

@@ -14,6 +14,7 @@ import (
 type RosterSQL struct {
 	Reports string // -> instance, records behind, seconds since its report, whether it is the lessor
 	Facts   string // -> instance, facts
+	Notes   string // pattern of instances, except this one, seconds -> facts within that time of now
 	Create  string
 	Put     string // instance, facts
 	Prune   string // deletes old facts

@@ -7,15 +7,15 @@ import (
 	"math"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
 	// TurnSilence is how long a frozen instance keeps its turn. An instance whose last turn
-	// was cut short may just be slow, so its next one gets heartbeat.Limit.
+	// was cut short may just be slow, so its next one gets MaxSilence.
 	TurnSilence = time.Second
+	MaxSilence  = 2 * time.Second
 
 	// maxTurnLag is how many batches an instance may be behind if they take several pages. It
 	// catches up further before it makes others wait.
@@ -31,13 +31,18 @@ type turn struct {
 	after eventlog.Position
 	build func([]eventlog.Batch) (*eventlog.Batch, error)
 
+	hold   *Hold
+	staged map[string]int // the result of stage
+
+	past        sharedlog.Past // when the turn began
 	missed      []eventlog.Batch
 	head        sharedlog.Place
 	provisional bool
 
-	built bool
-	sent  *Append // nil if there was nothing to send
-	total int64   // the result of Conn.Append
+	built   bool
+	encoded *Append // nil if there was nothing to send
+	sent    bool
+	total   int64 // the result of Conn.Append
 }
 
 // AppendInTurn is an eventlog.TurnFunc.
@@ -46,14 +51,20 @@ func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build f
 	return l.write(ctx, func(ctx context.Context) error {
 		var result error
 		err := l.Retry(ctx, l.Timeout, func(waiting context.Context) error {
+			if !l.awaitShare(waiting) {
+				return errNoTurn
+			}
 			result = l.Pool.With(waiting, func(c Conn) error { return l.runTurn(ctx, waiting, c, t) })
 			if t.built {
 				return nil
 			}
 			return result
 		})
+		if t.encoded != nil && result != nil {
+			l.keepForStaging(t.encoded)
+		}
 		switch {
-		case t.sent != nil:
+		case t.sent:
 			return l.concludeAppend(ctx, t, result)
 		case t.built && result == nil:
 			return l.concludeFence(ctx, t)
@@ -73,14 +84,18 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 	if err := l.checkEmptiedOnce(waiting, c); err != nil {
 		return err
 	}
-	err := l.holdTurn(ctx, waiting, c, t)
-	l.slowTurn.Store(err != nil && !IsFinal(err, eventlog.ErrRejected))
-	if err == nil && t.sent != nil {
-		return nil
+	err := l.prepareTurn(waiting, c, t)
+	t.hold.began = time.Now()
+	if err == nil {
+		err = l.holdTurn(ctx, waiting, c, t)
 	}
-	bounded, cancel := context.WithTimeout(ctx, PingTimeout)
-	defer cancel()
-	if c.AbortTurn(bounded); err != nil {
+	if err != nil || !t.sent {
+		bounded, cancel := context.WithTimeout(ctx, PingTimeout)
+		c.AbortTurn(bounded, t.hold)
+		cancel()
+	}
+	l.noteHold(t.hold, err)
+	if err != nil || t.sent {
 		return err
 	}
 	// Only the primary can answer a fence.
@@ -88,6 +103,24 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 		return errNoTurn
 	}
 	return nil
+}
+
+// prepareTurn makes the transfers that would take too long under the lock. On a healthy link there are none.
+func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
+	t.hold, t.past = &Hold{Silence: TurnSilence}, l.Seen()
+	t.missed, t.head = nil, t.past.Seen
+	if l.currentPace().wasCut {
+		t.hold.Silence = MaxSilence
+	}
+	t.staged, err = l.stage(ctx, c, t.hold)
+	if err != nil || t.staged == nil {
+		return err
+	}
+	_, err = l.readMore(ctx, t, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
+		p, _, err := l.readUnlocked(ctx, c, tail)
+		return p, err
+	})
+	return err
 }
 
 // holdTurn is the part of t during which other instances wait.
@@ -104,7 +137,12 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 	if err != nil {
 		return err
 	}
-	a.InTurn, t.sent = true, a
+	t.encoded = a
+	if l.exceedsBudget(a, t.staged) {
+		return errNoTurn
+	}
+	a.Hold, t.sent = t.hold, true
+	a.useStaged(t.staged)
 	sending, cancel := context.WithTimeout(ctx, l.appendTimeout(a))
 	defer cancel()
 	t.total, err = l.sendOn(sending, c, a)
@@ -113,43 +151,64 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 
 // readMissed begins the turn, and reads up to the head.
 func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
-	past, silence := l.Seen(), TurnSilence
-	if l.slowTurn.Load() {
-		silence = heartbeat.Limit()
-	}
 	var first *sharedlog.Page
+	var locked time.Time
+	limit := l.currentPace().down
 	read := func(ctx context.Context, tail *sharedlog.Tail) (p *sharedlog.Page, err error) {
-		if first == nil {
-			first, t.provisional, err = c.BeginTurn(ctx, tail, silence)
-			if err == nil && !l.continues(tail, first) {
-				err = errNoTurn
-			}
-			return first, err
-		}
-		if first.Head-t.after > maxTurnLag {
+		q := PageQuery{Tail: tail, bytes: limit - budget(t.hold.received), strict: limit < eventlog.ReadBytes}
+		switch {
+		case first == nil:
+			p, t.provisional, err = c.BeginTurn(ctx, t.hold, q)
+			first, locked = p, time.Now()
+		case first.Head-t.after > maxTurnLag, q.bytes < minBudget, time.Since(locked) > TurnSilence:
 			return nil, errNoTurn
-		}
-		p, _, err = c.Tail(ctx, tail)
-		return p, err
-	}
-	t.missed, t.head = nil, past.Seen
-	for after := t.after; first == nil || after < first.Head; after = t.head.Position {
-		batches, err := (&sharedlog.Tail{After: after, Limit: math.MaxInt, Past: past}).Read(ctx, read)
-		if errors.As(err, new(*sharedlog.LostError)) {
-			return errNoTurn
+		default:
+			p, _, err = c.Tail(ctx, q)
 		}
 		if err != nil {
+			return nil, err
+		}
+		t.hold.received += rowBytes(p.Rows)
+		if q.strict && len(p.Rows) == 0 && tail.After < p.Head {
+			return nil, errNoTurn
+		}
+		return p, nil
+	}
+	for more := true; more; more = more && t.head.Position < first.Head {
+		var err error
+		if more, err = l.readMore(ctx, t, read); err != nil {
 			return err
 		}
-		if len(batches) == 0 {
-			break
-		}
-		t.missed, t.head = append(t.missed, batches...), sharedlog.PlaceOf(&batches[len(batches)-1])
 	}
-	if t.head.Position != first.Head || past.Lost(t.head, first.Epoch) != nil {
+	if t.head.Position != first.Head || t.past.Lost(t.head, first.Epoch) != nil {
 		return errNoTurn
 	}
 	return nil
+}
+
+type pageFunc = func(context.Context, *sharedlog.Tail) (*sharedlog.Page, error)
+
+// readMore adds the next batches to t.missed, and reports whether there were any.
+func (l *Log) readMore(ctx context.Context, t *turn, read pageFunc) (bool, error) {
+	tail := &sharedlog.Tail{After: t.after, Limit: math.MaxInt, Past: t.past}
+	if len(t.missed) > 0 {
+		tail.After, tail.Past.Given = t.head.Position, t.head
+	}
+	batches, err := tail.Read(ctx, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
+		p, err := read(ctx, tail)
+		if err == nil && !l.continues(tail, p) {
+			err = errNoTurn
+		}
+		return p, err
+	})
+	if errors.As(err, new(*sharedlog.LostError)) {
+		return false, errNoTurn
+	}
+	if err != nil || len(batches) == 0 {
+		return false, err
+	}
+	t.missed, t.head = append(t.missed, batches...), sharedlog.PlaceOf(&batches[len(batches)-1])
+	return true, nil
 }
 
 // concludeAppend returns the result of a turn whose append has returned err.
@@ -157,7 +216,7 @@ func (l *Log) concludeAppend(ctx context.Context, t *turn, err error) error {
 	switch {
 	case err == nil:
 		l.delivered(t.head) // for its revision
-		l.appended(t.sent, t.total)
+		l.appended(t.encoded, t.total)
 		return nil
 	case errors.Is(err, eventlog.ErrRejected):
 		return l.Errors.Wrap(err)
@@ -167,8 +226,8 @@ func (l *Log) concludeAppend(ctx context.Context, t *turn, err error) error {
 		l.Hosts.Recheck()
 		return Unknown(err)
 	}
-	t.sent.InTurn = false
-	return l.compareAndAppend(ctx, t.sent)
+	t.encoded.Hold, t.encoded.Staged = nil, nil
+	return l.compareAndAppend(ctx, t.encoded)
 }
 
 // concludeFence ends a turn without a commit, which would have made the missed batches durable.

@@ -13,7 +13,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -66,6 +65,7 @@ func (d database) behindPooler(t *testing.T) database {
 type instance struct {
 	sqllog.Operations
 	store  *store.Store
+	link   *relay
 	before func() // is called before each Append, Tail and turn
 }
 
@@ -99,7 +99,7 @@ func (d database) startDistant(t *testing.T, before func()) *instance {
 	log, err := d.open(r.url, sharedtest.Quiet())
 	testaid.Must(t, err)
 	t.Cleanup(func() { _ = log.Close() })
-	in := &instance{Operations: log.(sqllog.Operations), before: before}
+	in := &instance{Operations: log.(sqllog.Operations), link: r, before: before}
 	in.store, err = store.Open(t.Context(), in, store.Options{Logger: sharedtest.Quiet(), AppendInTurn: in.AppendInTurn})
 	testaid.Must(t, err)
 	done := make(chan error, 1)
@@ -207,15 +207,17 @@ func TestRoundTrips(t *testing.T) {
 // TestFrozenTurn: a frozen instance loses its turn long before heartbeat.Limit, and appends
 // nothing when it wakes. If it is only slow, its next turn lasts long enough.
 func TestFrozenTurn(t *testing.T) {
-	heartbeat.SetLimit(time.Hour)
-	defer heartbeat.SetLimit(0)
+	liftLimit(t)
 	eachDeployment(t, func(t *testing.T, d database) {
+		t.Parallel()
 		frozen, other := d.load(t, d.url(d.name), sharedtest.Quiet()), d.load(t, d.url(d.name), sharedtest.Quiet())
 		err := putInTurn(t.Context(), frozen, 0, "frozen", func() { sharedtest.AppendPut(t, other, &eventlog.Head{}, "other") })
 		if !errors.Is(err, eventlog.ErrUnknown) && !errors.Is(err, eventlog.ErrStale) {
 			t.Errorf("the frozen instance: %v", err)
 		}
-		testaid.Must(t, putInTurn(t.Context(), frozen, 0, "slow", func() { time.Sleep(1500 * time.Millisecond) }))
+		testaid.Eventually(t, "it has rested, and gets more time", func() bool {
+			return putInTurn(t.Context(), frozen, 0, "slow", func() { time.Sleep(1200 * time.Millisecond) }) == nil
+		})
 		if got := keysOf(t, other); !slices.Equal(got, []string{"other", "slow"}) {
 			t.Errorf("the log has %v", got)
 		}

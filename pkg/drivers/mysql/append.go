@@ -6,6 +6,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -47,17 +49,13 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 
 // sendParts commits a single part in one round trip. Several parts need a transaction, in which
 // the first compares and changes the head.
-func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts [][]any) error {
-	first := func(then string) error {
-		err := c.Exec(ctx, insertRecords+headRow0+list(appendRow, len(parts[0])/rowColumns)+compareHead+then, append(parts[0],
-			int64(a.Base.Position), a.Base.HeadID(), a.Guard, int64(a.Place.Position), a.Place.ID[:], a.Place.Seq, a.Place.Revision, a.Bytes)...)
-		if isCode(err, codeOverflow) {
-			return sqllog.ErrRefused
-		}
-		return err
-	}
+func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts []part) error {
+	first := insertRecords + headRow0 + strings.Join(parts[0].rows, ",") + compareHead
+	args := slices.Concat(parts[0].args, []any{
+		int64(a.Base.Position), a.Base.HeadID(), a.Guard, int64(a.Place.Position), a.Place.ID[:], a.Place.Seq, a.Place.Revision, a.Bytes,
+	})
 	all := func() error {
-		err := first("")
+		err := asRefused(c.Exec(ctx, first, args...))
 		if err == nil {
 			err = c.insertParts(ctx, parts[1:])
 		}
@@ -67,17 +65,27 @@ func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts [][]any) er
 		return nil
 	}
 	switch {
-	case !a.InTurn && len(parts) == 1:
-		return first("")
-	case !a.InTurn:
+	case a.Hold == nil && len(parts) == 1:
+		return asRefused(c.Exec(ctx, first, args...))
+	case a.Hold == nil && !c.l.core.Others.Load(): // nobody waits, and a part may take seconds
 		return c.Transaction(ctx, all)
+	case a.Hold == nil:
+		return c.Exclusively(ctx, all)
 	case len(parts) == 1 && c.pipelines():
-		return first("; " + restoreSilence() + "; COMMIT")
+		return asRefused(c.unmarkAnd(ctx, a.Hold, first+"; "+restoreSession(a.Hold)+"; COMMIT", args...))
 	}
 	if err := all(); err != nil {
 		return err
 	}
-	return c.execAll(ctx, restoreSilence(), "COMMIT")
+	return c.endHold(ctx, a.Hold, "COMMIT")
+}
+
+// asRefused translates the error of compareHead.
+func asRefused(err error) error {
+	if isCode(err, codeOverflow) {
+		return sqllog.ErrRefused
+	}
+	return err
 }
 
 func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
@@ -88,9 +96,9 @@ func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
 	return c.insertParts(ctx, parts)
 }
 
-func (c conn) insertParts(ctx context.Context, parts [][]any) (err error) {
+func (c conn) insertParts(ctx context.Context, parts []part) (err error) {
 	for i := 0; err == nil && i < len(parts); i++ {
-		err = c.Exec(ctx, insertRecords+list(appendRow, len(parts[i])/rowColumns), parts[i]...)
+		err = c.Exec(ctx, insertRecords+strings.Join(parts[i].rows, ","), parts[i].args...)
 	}
 	return err
 }
@@ -166,34 +174,44 @@ func (l *Log) findBatch(ctx context.Context, a *sqllog.Append, head eventlog.Pos
 	return nil
 }
 
-// pack splits the rows of a into statements that the server accepts, and returns the
-// arguments of each.
-func pack(a *sqllog.Append, maxPacket int) (parts [][]any, err error) {
-	const numbers = 256 // bytes of everything except header, key and value
+// part is the rows of one statement, and their arguments.
+type part struct {
+	rows []string
+	args []any
+}
+
+// rowNumbers is the number of bytes that a row takes in a statement, without header, key and value.
+const rowNumbers = 256
+
+// pack splits the rows of a into statements that the server accepts.
+func pack(a *sqllog.Append, maxPacket int) (parts []part, err error) {
 	limit, used := maxPacket-statementOverhead, 0
-	var args []any
+	var p part
 	for i := range a.Rows {
 		row, r := &a.Rows[i], &a.Records[i]
-		size := 2*int(row.Bytes()) + numbers // escapes may double the size
+		size := 2*int(row.Bytes()) + rowNumbers // escapes may double the size
 		if size > limit {
-			if size = 2*len(row.Header) + escaped(row.Key) + escaped(row.Value) + numbers; size > limit {
+			if size = 2*len(row.Header) + escaped(row.Key) + escaped(row.Value) + rowNumbers; size > limit {
 				return nil, fmt.Errorf("%w: a value of %d bytes takes %d in a statement, but max_allowed_packet is %d: raise max_allowed_packet", ErrUnsuited, len(row.Value), size, maxPacket)
 			}
 		}
 		if used += size; used > limit {
-			parts, args, used = append(parts, args), nil, size
+			parts, p, used = append(parts, p), part{}, size
 		}
 		var begins any
 		if row.Batch != nil {
 			begins = int64(r.Position)
 		}
-		args = append(args, row.Seq, int64(r.Position), r.Revision.Main, row.Batch, begins, row.Header, row.Key, row.Value, sqllog.RowOverhead+row.Bytes())
+		p.args = append(p.args, row.Seq, int64(r.Position), r.Revision.Main, row.Batch, begins, row.Header, row.Key)
+		if a.Staged != nil && a.Staged[i] > 0 {
+			p.rows = append(p.rows, "(?,?,?,?,?,?,?,"+stagedVariable(a.Staged[i])+",?)")
+		} else {
+			p.rows, p.args = append(p.rows, appendRow), append(p.args, row.Value)
+		}
+		p.args = append(p.args, sqllog.RowOverhead+row.Bytes())
 	}
-	return append(parts, args), nil
+	return append(parts, p), nil
 }
-
-// rowColumns is the number of values in an appendRow.
-const rowColumns = 9
 
 // escaped returns the number of bytes that b takes in a statement.
 func escaped(b []byte) int {

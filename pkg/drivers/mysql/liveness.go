@@ -2,6 +2,8 @@ package mysql
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"strconv"
 	"time"
 
@@ -25,5 +27,44 @@ func setWaitTimeout(limit time.Duration) string {
 
 func seconds(d time.Duration) string { return strconv.Itoa(int(d / time.Second)) }
 
-// EndDeadSessions has nothing to do: see silenceLimits.
-func (pool) EndDeadSessions(context.Context) ([]int64, error) { return nil, nil }
+// No timeout ends a transfer that trickles, and only an administrator can see who has a row's lock. So the
+// holder of the head also takes a named lock, which nobody waits for. Galera has no named locks.
+const (
+	holderLock   = "CONCAT('keelson/turn/', LEFT(SHA2(DATABASE(), 256), 32))"
+	microseconds = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))"
+
+	markHolder   = "SET @keelson_locked = IF(GET_LOCK(" + holderLock + ", 0), " + microseconds + ", 0)"
+	unmarkHolder = "SELECT IF(RELEASE_LOCK(" + holderLock + "), @keelson_locked, 0), " + microseconds
+
+	// selectSlowHolder sees only the sessions of the same account. MySQL's TIME reaches 2 after one to two seconds.
+	selectSlowHolder = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID = IS_USED_LOCK(" + holderLock + ")" +
+		" AND (COMMAND = 'Sleep' OR STATE IN ('Writing to net', 'Sending to client')) AND (TIME >= 2 /*M! OR TIME_MS > 1400 */)"
+
+	codeNoSession = 1094
+)
+
+// EndDeadSessions ends a session that has the head's lock and waits for its client. silenceLimits cover the others.
+func (p pool) EndDeadSessions(ctx context.Context) (ids []int64, err error) {
+	if p.l.holding.Load() { // this instance need not hurry unless another one waits
+		return nil, nil
+	}
+	err = p.l.withOf(ctx, p.l.pool, func(my *sql.Conn) error {
+		c := conn{my, p.l}
+		if !c.pipelines() {
+			return nil
+		}
+		var id int64
+		if err := c.QueryRow(ctx, selectSlowHolder).Scan(&id); err != nil {
+			return err
+		}
+		if err := c.Exec(ctx, "KILL ?", id); err != nil {
+			return err
+		}
+		ids = append(ids, id)
+		return nil
+	})
+	if errors.Is(err, sql.ErrNoRows) || isCode(err, codeNoSession) {
+		return nil, nil
+	}
+	return ids, err
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -45,6 +46,8 @@ type Log struct {
 	pool      *sql.DB
 	unpooled  *sql.DB // for calls that use a connection for a long time; keeps no idle ones
 	logger    *logrus.Entry
+
+	holding atomic.Bool // a transaction of this instance has the head's lock
 
 	imports bool // the log was opened for an import
 	marked  bool // that import must remove the mark; see unfinished.go

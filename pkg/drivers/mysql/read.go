@@ -19,7 +19,7 @@ import (
 const (
 	// pageOf returns the seqs of as many records as fit into a number of bytes. Sizes
 	// have their own column, so no unwanted value is read.
-	pageOf = "(SELECT seq, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding FROM (SELECT seq, bytes FROM keelson_log FORCE INDEX (PRIMARY) WHERE %s) p)"
+	pageOf = "(SELECT seq, bytes, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding FROM (SELECT seq, bytes FROM keelson_log FORCE INDEX (PRIMARY) WHERE %s) p)"
 
 	selectFirst = "SELECT seq FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?"
 
@@ -47,7 +47,7 @@ var (
 	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
-		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding < ?" +
+		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding + IF(?, q.bytes, 0) < ?" +
 		" LEFT JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE h.seq = 0"
 
 	// selectValues returns records in order. Each row also tells whether the log is still
@@ -63,13 +63,13 @@ var (
 		" q STRAIGHT_JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
 )
 
-func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, provisional bool, err error) {
 	return c.tail(ctx, t, selectTail)
 }
 
 // tail runs a query that ends with selectTail.
-func (c conn) tail(ctx context.Context, t *sharedlog.Tail, query string) (p *sharedlog.Page, provisional bool, err error) {
-	from, err := c.first(ctx, t)
+func (c conn) tail(ctx context.Context, t sqllog.PageQuery, query string) (p *sharedlog.Page, provisional bool, err error) {
+	from, err := c.first(ctx, t.Tail)
 	if err != nil {
 		return nil, false, err
 	}

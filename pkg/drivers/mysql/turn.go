@@ -1,12 +1,15 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -25,19 +28,122 @@ func restoreSilence() string { return limitSilence(heartbeat.Limit(), heartbeat.
 // any moment, and reports that with the next command.
 func (c conn) pipelines() bool { return !serverOf(c.my).galera }
 
-func (c conn) BeginTurn(ctx context.Context, t *sharedlog.Tail, silence time.Duration) (*sharedlog.Page, bool, error) {
-	begin := []string{"START TRANSACTION", limitSilence(silence, silence), holdHead}
+// execTogether runs statements in one round trip if it can.
+func (c conn) execTogether(ctx context.Context, statements ...string) error {
+	if c.pipelines() {
+		return c.Exec(ctx, strings.Join(statements, "; "))
+	}
+	return c.execAll(ctx, statements...)
+}
+
+func (c conn) Exclusively(ctx context.Context, fn func() error) error {
+	h := &sqllog.Hold{Silence: sqllog.MaxSilence}
+	err := c.execTogether(ctx, c.beginHold(h)...)
+	if err == nil {
+		c.l.holding.Store(true)
+		err = fn()
+	}
+	if err == nil {
+		err = c.endHold(ctx, h, "COMMIT")
+	}
+	if err != nil {
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), sqllog.PingTimeout)
+		defer cancel()
+		c.AbortTurn(bounded, h)
+	}
+	return err
+}
+
+func stagedVariable(n int64) string { return "@keelson_staged_" + strconv.FormatInt(n, 10) }
+
+// Stage begins the transaction first, so that a proxy keeps the session.
+func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error {
+	var assignments []string
+	var args []any
+	left := c.maxPacket() - statementOverhead
+	for i, value := range values {
+		left -= escaped(value) + rowNumbers
+		if left < 0 {
+			break
+		}
+		assignments, args = append(assignments, stagedVariable(int64(i+1))+" = ?"), append(args, value)
+	}
+	if len(args) == 0 {
+		return nil
+	}
+	if err := c.Exec(ctx, "START TRANSACTION"); err != nil {
+		return err
+	}
+	h.Staged = len(args)
+	return c.Exec(ctx, "SET "+strings.Join(assignments, ", "), args...)
+}
+
+// beginHold returns the statements that lock the head.
+func (c conn) beginHold(h *sqllog.Hold) (statements []string) {
+	if h.Staged == 0 {
+		statements = append(statements, "START TRANSACTION")
+	}
+	statements = append(statements, limitSilence(h.Silence, h.Silence), holdHead)
+	if c.pipelines() {
+		statements = append(statements, markHolder)
+	}
+	return statements
+}
+
+func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+	defer c.l.holding.Store(true)
+	begin := c.beginHold(h)
 	if c.pipelines() && t.After == t.Past.Given.Position { // else the first seq must be looked up under the lock
 		return c.tail(ctx, t, strings.Join(append(begin, selectTail), "; "))
 	}
-	if err := c.execAll(ctx, begin...); err != nil {
+	if err := c.execTogether(ctx, begin...); err != nil {
 		return nil, false, err
 	}
+	h.Locked = time.Now().UnixMicro() // for Galera
 	return c.Tail(ctx, t)
 }
 
-func (c conn) AbortTurn(ctx context.Context) {
-	if c.execAll(ctx, "ROLLBACK", restoreSilence()) != nil {
+// restoreSession undoes the settings of h, and frees its staged values.
+func restoreSession(h *sqllog.Hold) string {
+	assignments := []string{restoreSilence()}
+	for i := range int64(h.Staged) {
+		assignments = append(assignments, stagedVariable(i+1)+" = NULL")
+	}
+	return strings.Join(assignments, ", ")
+}
+
+// endHold ends the transaction of h with COMMIT or ROLLBACK.
+func (c conn) endHold(ctx context.Context, h *sqllog.Hold, end string) error {
+	if c.pipelines() {
+		return c.unmarkAnd(ctx, h, restoreSession(h)+"; "+end)
+	}
+	if err := c.Exec(ctx, restoreSession(h)); err != nil {
+		return err
+	}
+	h.Done = time.Now().UnixMicro()
+	return c.Exec(ctx, end)
+}
+
+// unmarkAnd runs the last statements of h. They all have arrived when the first one runs.
+func (c conn) unmarkAnd(ctx context.Context, h *sqllog.Hold, statements string, args ...any) error {
+	defer c.l.holding.Store(false)
+	rows, err := c.my.QueryContext(ctx, unmarkHolder+"; "+statements, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for more := true; more; more = rows.NextResultSet() {
+		for rows.Next() {
+			if err := rows.Scan(&h.Locked, &h.Done); err != nil {
+				return err
+			}
+		}
+	}
+	return cmp.Or(rows.Err(), ctx.Err()) // a result that was cut short must not pass for a commit
+}
+
+func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
+	if c.endHold(ctx, h, "ROLLBACK") != nil {
 		_ = c.my.Raw(func(any) error { return driver.ErrBadConn })
 	}
 }

@@ -27,7 +27,8 @@ const (
 	// takes 0.1 ms.
 	//
 	// With array_nulls=off, NULL in the text of an array is a string; hence has_key and has_value.
-	appendBatch = `WITH moved AS (
+	appendBatch  = beforeValues + "$14::bytea[]" + afterValues
+	beforeValues = `WITH moved AS (
 			UPDATE keelson.head
 			SET position = $1 + 1, seq = $4, revision = greatest(revision, $5), batch = $6, bytes = bytes + $7
 			WHERE id = 1 AND position = $1 AND batch = $2
@@ -37,11 +38,19 @@ const (
 			INSERT INTO keelson.log (seq, position, revision, batch, header, key, value)
 			SELECT r.seq, moved.position, r.revision, CASE WHEN r.seq = $8 THEN $9::bytea END, r.header,
 				CASE WHEN r.has_key THEN r.key END, CASE WHEN r.has_value THEN r.value END
-			FROM moved, unnest($10::bigint[], $11::bigint[], $12::bytea[], $13::bytea[], $14::bytea[], $15::boolean[], $16::boolean[])
+			FROM moved, unnest($10::bigint[], $11::bigint[], $12::bytea[], $13::bytea[], `
+	afterValues = `, $15::boolean[], $16::boolean[])
 				AS r (seq, revision, header, key, value, has_key, has_value)
 		)
 		SELECT CASE WHEN ` + synchronous + ` THEN (SELECT bytes FROM moved) ELSE -1 END,
-			CASE WHEN EXISTS (SELECT 1 FROM moved) THEN ` + hearWarnings + ` ELSE ` + unawaited + ` END`
+			CASE WHEN EXISTS (SELECT 1 FROM moved) THEN ` + hearWarnings + ` ELSE ` + unawaited + ` END, ` + receivedAt
+
+	// appendStaged takes the values whose numbers are in $17 from stageValues.
+	appendStaged = beforeValues + `ARRAY(
+			SELECT CASE WHEN sent.staged = 0 THEN sent.value ELSE staged.value END
+			FROM unnest($14::bytea[], $17::bigint[]) WITH ORDINALITY AS sent (value, staged, n)
+			LEFT JOIN unnest(current_setting('keelson_turn.staged')::bytea[]) WITH ORDINALITY AS staged (value, n) ON staged.n = sent.staged
+			ORDER BY sent.n)` + afterValues
 )
 
 // appendAtBase runs appendBatch. total is nil if a was refused.
@@ -53,13 +62,22 @@ func (c conn) appendAtBase(ctx context.Context, a *sqllog.Append) (total *int64,
 	for i, row := range a.Rows {
 		hasKey[i], hasValue[i] = row.Key != nil, row.Value != nil
 		seqs[i], revisions[i], headers[i], keys[i], values[i] = row.Seq, a.Records[i].Revision.Main, row.Header, row.Key, row.Value
+		if a.Staged != nil && a.Staged[i] > 0 {
+			values[i] = nil
+		}
 	}
-	queryRow := c.QueryRow
-	if a.InTurn {
-		queryRow = c.queryRowAndCommit
+	query, args := appendBatch, []any{
+		int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
+		seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue,
 	}
-	err = queryRow(ctx, appendBatch, int64(a.Base.Position), a.Base.HeadID(), a.Guard, a.Place.Seq, a.Place.Revision, a.Place.ID[:], a.Bytes,
-		seqs[0], a.Rows[0].Batch, seqs, revisions, headers, keys, values, hasKey, hasValue).Scan(&total, nil)
+	if a.Staged != nil {
+		query, args = appendStaged, append(args, a.Staged)
+	}
+	if a.Hold != nil {
+		err = c.queryRowAndCommit(ctx, query, args...).Scan(&total, nil, &a.Hold.Done)
+	} else {
+		err = c.QueryRow(ctx, query, args...).Scan(&total, nil, nil)
+	}
 	if err == nil && total != nil && *total < 0 {
 		return nil, c.l.set.notDurable()
 	}

@@ -25,8 +25,7 @@
 //
 // # Limits
 //
-//   - A frozen instance's session is ended after about 3 s. A restore, or the retry of an interrupted write,
-//     may just be slow, and gets up to 15 s.
+//   - A frozen instance's session is ended after about 2 s if it blocks writes. A restore gets up to 15 s.
 //   - After an instance is killed, a physical compaction can take 15 s, and leases may stop expiring for 17 s.
 //   - Logical replicas are recognized by pg_subscription_rel. If a pooler moves open connections to a replica,
 //     the log notices within 5 s.

@@ -59,9 +59,6 @@ const ownMark = "/* keelson */ "
 // the sessions of the login role.
 const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_role(session_user, 'USAGE')"
 
-// blockingLimit is a little less than the time at which a waiting instance looks for the second time.
-const blockingLimit = sqllog.TurnSilence * 3 / 2
-
 // endDeadSessions covers what no timeout of the server does: a session is "active" while it
 // waits for the Sync message after a statement, for the rest of a COPY, or for its client to
 // read. The statement ends such sessions if they hold a lock of this schema and their statement
@@ -70,8 +67,7 @@ const blockingLimit = sqllog.TurnSilence * 3 / 2
 // to 99 bytes. Other roles' sessions are invisible to it.
 //
 // A session that has the turn or the head's lock blocks all writes. If another one waits for it, it
-// gets only blockingLimit. An instance that was cut short may just be slow, so it marks its next
-// turn, which gets heartbeat.Limit.
+// gets only sqllog.TurnSilence.
 //
 // It also ends a listener whose socket is full, which would pin the server's queue of
 // notifications and block every DROP DATABASE. A live instance just listens again.
@@ -95,7 +91,6 @@ const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM 
 		WHERE n.nspname = '%[5]s' AND c.relname = 'head' AND l.mode LIKE 'Row%%'
 			OR l.locktype = 'advisory' AND (l.classid::bigint << 32 | l.objid::bigint) = %[6]d
 		INTERSECT SELECT unnest(pg_blocking_pids(pid)) FROM pg_locks WHERE NOT granted
-		EXCEPT SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND (classid::bigint << 32 | objid::bigint) = %[8]d
 	)) END
 	OR a.state = 'idle' AND a.wait_event = 'ClientWrite' AND a.datname = current_database() AND a.query = 'LISTEN "keelson_%[5]s"'`
 
@@ -138,7 +133,7 @@ func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 	schema := p.l.set.schema // needs no escaping; without parameters, the statement is planned only once
 	query := fmt.Sprintf(endDeadSessions, heartbeat.Limit().Milliseconds(), heartbeat.ReaderLimit().Milliseconds(),
 		advisoryLock("keelson/"+schema), advisoryLock("keelson/history/"+schema), schema, turnLock(schema),
-		blockingLimit.Milliseconds(), slowTurnLock(schema))
+		sqllog.TurnSilence.Milliseconds())
 	err = p.l.with(ctx, func(c *pgx.Conn) error {
 		if isCockroach(c) {
 			return nil

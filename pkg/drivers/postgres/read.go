@@ -10,7 +10,8 @@ import (
 
 const (
 	// selectTail returns a page of records: at most $3 records, and no more once they
-	// have $4 bytes. It begins with seq $2, or with the first record of position $1 + 1
+	// have $5 bytes; with $4, they stay below that.
+	// It begins with seq $2, or with the first record of position $1 + 1
 	// if $2 is NULL. There is at least one row, with the state of the log and, if it
 	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
 	selectTail = `SELECT h.position, h.seq, h.epoch, k.floor,
@@ -23,7 +24,7 @@ const (
 				WHERE seq >= coalesce($2, (SELECT seq FROM keelson.log WHERE position = $1::bigint + 1 AND batch IS NOT NULL))
 				ORDER BY seq LIMIT $3
 			) p
-		) r ON r.before < $4
+		) r ON r.before + CASE WHEN $4 THEN coalesce(octet_length(r.value), 0) ELSE 0 END < $5
 		WHERE h.id = 1 AND k.id = 1
 		ORDER BY r.seq`
 
@@ -82,7 +83,7 @@ const (
 		SELECT coalesce(sum(pg_relation_size(oid)), 0)::bigint FROM files`
 )
 
-func (c conn) Tail(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, provisional bool, err error) {
 	var from *int64
 	if t.Next > 0 {
 		from = &t.Next

@@ -13,7 +13,8 @@ import (
 const (
 	// queueForRebase waits in the same queue as turns. Planning rebaseBatch takes longer than running
 	// it, so the plan is kept; its estimates may then be high enough to trigger JIT.
-	queueForRebase = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('jit', 'off', true), ` + hearWarnings + `
+	queueForRebase = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('jit', 'off', true), ` + hearWarnings + `,
+			` + lockedAt + `
 		FROM pg_advisory_xact_lock($1), keelson.head h WHERE h.id = 1 FOR NO KEY UPDATE OF h`
 
 	// rebaseBatch is appendBatch for a head that may have moved: see package rebase. It returns the
@@ -49,7 +50,7 @@ const (
 					WITH ORDINALITY AS own (kind, creates, rest, sums, key, value, n),
 				LATERAL (SELECT substr($20::bytea, (r + n::int - 1) * $21::int + 1, $21::int)) AS varint (main)
 		)
-		SELECT bytes, seq, header, key, value, batch, CASE WHEN bytes IS NULL THEN ` + unawaited + ` END
+		SELECT bytes, seq, header, key, value, batch, CASE WHEN bytes IS NULL THEN ` + unawaited + ` END, (SELECT ` + receivedAt + `)
 		FROM (SELECT (SELECT bytes FROM moved)) AS result (bytes) LEFT JOIN missed ON bytes IS NOT NULL ORDER BY seq`
 )
 
@@ -74,12 +75,12 @@ func rebaseArgs(a *sqllog.Append) []any {
 func (c conn) appendRebased(ctx context.Context, a *sqllog.Append) (total *int64, err error) {
 	var batch pgx.Batch
 	batch.Queue(beginTurn)
-	batch.Queue(c.l.qualify(queueForRebase), turnLock(c.l.set.schema))
+	batch.Queue(c.l.qualify(queueForRebase), turnLock(c.l.set.schema)).Query(scanIfAny(nil, nil, nil, &a.Hold.Locked))
 	batch.Queue(c.l.qualify(rebaseBatch), rebaseArgs(a)...).Query(func(rows pgx.Rows) error {
 		var seq *int64
 		var row eventlog.Row
 		a.Rebase.Missed = nil
-		_, err := pgx.ForEachRow(rows, []any{&total, &seq, &row.Header, &row.Key, &row.Value, &row.Batch, nil}, func() error {
+		_, err := pgx.ForEachRow(rows, []any{&total, &seq, &row.Header, &row.Key, &row.Value, &row.Batch, nil, &a.Hold.Done}, func() error {
 			if seq != nil {
 				row.Seq = *seq
 				a.Rebase.Missed = append(a.Rebase.Missed, row)
@@ -89,6 +90,6 @@ func (c conn) appendRebased(ctx context.Context, a *sqllog.Append) (total *int64
 		return err
 	})
 	err = c.sendAndCommit(ctx, &batch)
-	c.AbortTurn(ctx)
+	c.AbortTurn(ctx, a.Hold)
 	return total, err
 }

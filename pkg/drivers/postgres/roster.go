@@ -14,6 +14,7 @@ var rosterSQL = sqllog.RosterSQL{
 	Reports: `SELECT r.instance, greatest(0, h.seq - r.seq), extract(epoch FROM now() - r.at)::double precision, l.holder = r.instance AND l.until > now()
 		FROM keelson.reader r, keelson.head h, keelson.lessor l WHERE r.at > now() - interval '1 hour'`,
 	Facts:  "SELECT instance, facts FROM keelson.status",
+	Notes:  "SELECT facts FROM keelson.status WHERE instance LIKE $1 AND instance <> $2 AND abs(extract(epoch FROM now() - at)) < $3::float8",
 	Create: impatient + createStatusTable,
 	Put: `INSERT INTO keelson.status VALUES ($1, $2, now())
 		ON CONFLICT (instance) DO UPDATE SET facts = excluded.facts, at = excluded.at RETURNING ` + unawaited,

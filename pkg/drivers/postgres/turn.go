@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,25 +21,47 @@ const (
 	// a row race each other whenever it is updated.
 	queueForTurn = "SELECT set_config('idle_in_transaction_session_timeout', $1, true), pg_advisory_xact_lock($2)"
 
-	// markSlowTurn asks the other instances for patience: see endDeadSessions.
-	markSlowTurn = "SELECT pg_advisory_xact_lock_shared($1)"
+	// stageValues keeps values until the end of the transaction, so it works through poolers.
+	stageValues = "SELECT set_config('keelson_turn.staged', $1::bytea[]::text, true) IS NULL"
+
+	// The times of a sqllog.Hold. A row that had to wait for an update is evaluated again.
+	lockedAt   = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
+	receivedAt = "(extract(epoch FROM statement_timestamp()) * 1000000)::bigint"
 
 	// holdHead stops the appends of instances that have not queued.
-	holdHead = "SELECT 1 FROM keelson.head WHERE id = 1 FOR NO KEY UPDATE"
+	holdHead = "SELECT " + lockedAt + " FROM keelson.head WHERE id = 1 FOR NO KEY UPDATE"
 )
 
 func turnLock(schema string) int64 { return advisoryLock("keelson/turn/" + schema) }
 
-func slowTurnLock(schema string) int64 { return advisoryLock("keelson/slow-turn/" + schema) }
-
-func (c conn) BeginTurn(ctx context.Context, t *sharedlog.Tail, silence time.Duration) (*sharedlog.Page, bool, error) {
-	var batch pgx.Batch
-	batch.Queue(beginTurn)
-	if silence > sqllog.TurnSilence {
-		batch.Queue(c.l.qualify(markSlowTurn), slowTurnLock(c.l.set.schema))
+// scanIfAny tolerates a missing head, which later statements explain.
+func scanIfAny(dest ...any) func(pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, dest, func() error { return nil })
+		return err
 	}
-	batch.Queue(c.l.qualify(queueForTurn), strconv.FormatInt(silence.Milliseconds(), 10), turnLock(c.l.set.schema))
-	batch.Queue(c.l.qualify(holdHead))
+}
+
+func (c conn) Exclusively(ctx context.Context, fn func() error) error {
+	begin := pgx.TxOptions{BeginQuery: beginTurn + "; " + limitSilence(sqllog.MaxSilence)}
+	return pgx.BeginTxFunc(ctx, c.pg, begin, func(pgx.Tx) error { return fn() })
+}
+
+func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error {
+	if _, err := c.pg.Exec(ctx, writeTx().BeginQuery); err != nil {
+		return err
+	}
+	h.Staged = len(values)
+	return c.Exec(ctx, stageValues, values)
+}
+
+func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+	var batch pgx.Batch
+	if h.Staged == 0 {
+		batch.Queue(beginTurn)
+	}
+	batch.Queue(c.l.qualify(queueForTurn), strconv.FormatInt(h.Silence.Milliseconds(), 10), turnLock(c.l.set.schema))
+	batch.Queue(c.l.qualify(holdHead)).Query(scanIfAny(&h.Locked))
 	return sqllog.ReadPage(ctx, pipelined{c, &batch}, selectTail, t, (*int64)(nil))
 }
 
@@ -59,9 +80,13 @@ func (p pipelined) Each(ctx context.Context, query string, args, dest []any, fn 
 }
 
 // AbortTurn may fail: the pool closes a connection that is in a transaction.
-func (c conn) AbortTurn(ctx context.Context) {
-	if checkIdle(c.pg) != nil {
-		_, _ = c.pg.Exec(ctx, "ROLLBACK")
+func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
+	if checkIdle(c.pg) == nil {
+		return
+	}
+	results, err := c.pg.PgConn().Exec(ctx, "ROLLBACK; SELECT "+receivedAt).ReadAll()
+	if err == nil && len(results) == 2 && len(results[1].Rows) == 1 {
+		h.Done, _ = strconv.ParseInt(string(results[1].Rows[0][0]), 10, 64) // 0 means unknown
 	}
 }
 
