@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -43,6 +44,8 @@ type backend struct {
 	// Of the newest log; nil unless a shared database has them. They belong to keep while that runs.
 	turns  eventlog.TurnFunc
 	rebase rebase.Func
+
+	judge duty.Judge // belongs to the running generation
 
 	jobs        *jobs.Monitor
 	commits     *commitMetrics

@@ -175,6 +175,10 @@ func (g *generation) run() {
 		g.runPurges(workers)
 		return nil
 	})
+	g.workersDone.Go(func() error {
+		g.judgeDuties(workers)
+		return nil
+	})
 	g.hubDone.Go(func() error { return g.hub.Run(hubCtx) })
 	g.workersDone.Go(func() error { return g.data.Lead(workers, g.lessor.Run) })
 	g.workersDone.Go(func() error {

@@ -53,13 +53,16 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m.bytes = counter("uploaded_bytes_total", "Bytes sent to the continuous backup's directory or bucket.")
 	auto.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: prefix + "lag_seconds", Help: "Age of the oldest change that is not yet in the continuous backup. Leases and Events count only once their lazy interval has passed.",
-	}, func() float64 {
-		if oldest := m.oldest.Load(); oldest != nil {
-			return max(time.Since(*oldest), 0).Seconds()
-		}
-		return 0
-	})
+	}, func() float64 { return m.Lag().Seconds() })
 	return m
+}
+
+// Lag returns the age of the oldest change that is due and not shipped.
+func (m *Metrics) Lag() time.Duration {
+	if oldest := m.oldest.Load(); oldest != nil {
+		return max(time.Since(*oldest), 0)
+	}
+	return 0
 }
 
 func (m *Metrics) behind(since time.Time) {

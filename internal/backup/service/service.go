@@ -84,6 +84,7 @@ type Service struct {
 	displacing         atomic.Pointer[continuous.Timeline] // the last one that had other data
 
 	locating  singleflight.Group
+	trying    singleflight.Group
 	versioned sync.Map // the locations whose bucket keeps deleted objects
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
@@ -91,6 +92,8 @@ type Service struct {
 	retention     backup.Retention
 	scheduler     *backup.Backups
 	scheduling    *task
+
+	snapshotMetrics *prometheus.Registry
 
 	logStore objstore.Store // nil without a continuous backup
 	metrics  *continuous.Metrics

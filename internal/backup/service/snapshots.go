@@ -43,6 +43,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 	if !s.keys.Encrypts() {
 		work = place.dir
 	}
+	s.snapshotMetrics = prometheus.NewRegistry()
 	s.scheduler = backup.New(backup.Options{
 		Schedule: s.schedule, Retention: s.retention, Place: comparedPlace{place, &s.ofSnapshots}, Dir: work,
 		ID:       s.series,
@@ -54,14 +55,14 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Doubt:    s.retentionHold,
 		Origin:   s.origin(),
 		FileName: place.stored,
-		Metrics:  backup.NewMetrics(registry),
+		Metrics:  backup.NewMetrics(s.snapshotMetrics),
 		Log:      s.Log.WithField("origin", s.writer.String()),
 
 		Held:          s.holdsSnapshot,
 		ExpireEarlier: s.expireEarlier,
 		OnNodeDisk:    func() bool { return !objstore.IsS3(s.Dir) && headroom.OnNodeDisk(place.dir, s.Location.Directory()) },
 	})
-	return nil
+	return registry.Register(s.snapshotMetrics)
 }
 
 // series returns the ID in the names of the snapshots.

@@ -132,7 +132,8 @@ func (m *Monitor) record(job Job, err error) {
 	m.streaks[job] = s
 }
 
-func (m *Monitor) failing(job Job) bool {
+// Failing reports whether job keeps failing.
+func (m *Monitor) Failing(job Job) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return time.Now().Before(m.streaks[job].until)
@@ -153,7 +154,7 @@ func (m *Monitor) Recent(job Job) error {
 // health checks need no login.
 func (m *Monitor) Check(essentialOnly bool) (err error) {
 	for _, job := range all {
-		if (job.essential() || !essentialOnly) && m.failing(job) {
+		if (job.essential() || !essentialOnly) && m.Failing(job) {
 			err = errors.Join(err, fmt.Errorf("%s keeps failing; the log has the cause", job))
 		}
 	}
@@ -168,7 +169,7 @@ func (m *Monitor) Collectors() []prometheus.Collector {
 		collectors = append(collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "keelson_background_failing", Help: "Whether a background job keeps failing.", ConstLabels: prometheus.Labels{"task": string(job)},
 		}, func() float64 {
-			if m.failing(job) {
+			if m.Failing(job) {
 				return 1
 			}
 			return 0

@@ -1,0 +1,54 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+)
+
+// shippingGrace is how long an upload may be overdue before other servers are asked whether they could do it.
+const shippingGrace = 10 * time.Second
+
+// Duties returns the backups that this server makes while it leads. Call it after Attach.
+func (s *Service) Duties(monitor *jobs.Monitor) map[duty.Kind]duty.Duty {
+	duties := make(map[duty.Kind]duty.Duty)
+	if s.logStore != nil {
+		stuck := func() bool { return !s.isDrill() && s.metrics.Lag() > s.ContinuousInterval+shippingGrace }
+		duties[duty.Continuous] = duty.Duty{Stuck: stuck, Try: s.trial(s.logStore)}
+	}
+	if s.snapshotStore != nil {
+		stuck := func() bool { return monitor.Failing(jobs.Backup) || s.snapshotsUnusable() }
+		duties[duty.Snapshots] = duty.Duty{Stuck: stuck, Try: s.trial(s.snapshotStore)}
+	}
+	return duties
+}
+
+// snapshotsUnusable covers a location that hangs, so that no attempt ever fails.
+func (s *Service) snapshotsUnusable() bool {
+	families, _ := s.snapshotMetrics.Gather() // gauges and counters cannot fail
+	for _, f := range families {
+		if f.GetName() == "keelson_backup_unusable" {
+			return f.GetMetric()[0].GetGauge().GetValue() > 0
+		}
+	}
+	return false
+}
+
+// trial returns a test write to a location. A share that hangs blocks only one goroutine.
+func (s *Service) trial(location objstore.Store) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case result := <-s.trying.DoChan(location.String(), func() (any, error) { return nil, location.Try(ctx) }):
+			if errors.Is(result.Err, objstore.ErrNotRemoved) || errors.Is(result.Err, objstore.ErrNotReplaced) {
+				return nil // backups need neither right
+			}
+			return result.Err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
