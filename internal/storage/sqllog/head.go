@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -52,6 +53,9 @@ func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval
 }
 
 func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
+	if l.staging.Load() {
+		jobs.Sleep(ctx, transferTime)
+	}
 	if l.Others.Load() { // waiting for periodic work would delay their writes
 		return l.Head(ctx)
 	}

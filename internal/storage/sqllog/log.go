@@ -72,6 +72,7 @@ type Log struct {
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
 	unsent    atomic.Pointer[unsent]        // for the next turn
+	staging   atomic.Bool                   // a slow upload needs the link, so polls and sweeps hold back
 	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume

@@ -51,6 +51,8 @@ func (l *Log) stage(ctx context.Context, c Conn, h *Hold) (map[string]int, error
 	if u == nil || time.Since(u.at) > l.Timeout { // their requests have timed out
 		return nil, nil
 	}
+	l.staging.Store(true)
+	defer l.staging.Store(false)
 	began := time.Now()
 	if err := c.Stage(ctx, h, u.values); err != nil {
 		return nil, err

@@ -50,7 +50,11 @@ func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build f
 	t := &turn{after: after, build: build}
 	return l.write(ctx, func(ctx context.Context) error {
 		var result error
-		err := l.Retry(ctx, l.Timeout, func(waiting context.Context) error {
+		timeout := l.Timeout
+		if l.unsent.Load() != nil { // the upload gets as long as a plain append
+			timeout += l.Timeout
+		}
+		err := l.Retry(ctx, timeout, func(waiting context.Context) error {
 			if !l.awaitShare(waiting) {
 				return errNoTurn
 			}
