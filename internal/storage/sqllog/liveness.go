@@ -68,9 +68,9 @@ func (l *Log) watchLocks() (done func()) {
 	timer := time.AfterFunc(interval, func() {
 		l.Spawn(func() {
 			for {
-				l.endDeadSessions(context.Background(), interval)
+				l.endDeadSessions(context.Background(), interval/2)
 				select {
-				case <-time.After(interval):
+				case <-time.After(interval / 8): // another call may just have looked
 				case <-returned:
 					return
 				case <-l.Done():
@@ -94,7 +94,7 @@ func (l *Log) suspectLocks() {
 // endDeadSessions calls Pool.EndDeadSessions unless that was done within interval.
 func (l *Log) endDeadSessions(ctx context.Context, interval time.Duration) {
 	l.mu.Lock()
-	due := time.Since(l.swept) >= interval
+	due := time.Since(l.swept) >= interval && !l.staging.Load()
 	if due {
 		l.swept = time.Now()
 	}
