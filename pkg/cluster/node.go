@@ -68,6 +68,7 @@ type Node struct {
 	gate   gate
 
 	neighbors neighbors
+	notes     dutyNotes
 
 	diskTimes   diskTimes
 	slowSyncLog jobs.Limiter
@@ -188,6 +189,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveHash(n.grpc)
 	n.serveWitness(n.grpc)
 	n.serveRemoval(n.grpc)
+	n.serveDuties(n.grpc)
 	n.serveJoin(n.grpc)
 	if n.backfill != nil {
 		n.backfill.Register(n.grpc)

@@ -18,8 +18,13 @@ const (
 	trialTTL     = 60 // seconds
 )
 
-// judgeDuties hands lease expiry and backups to another instance of a shared database if they get stuck here.
+// judgeDuties hands lease expiry and backups to another server if they get stuck here.
 func (g *generation) judgeDuties(ctx context.Context) {
+	b := g.backend
+	if n, ok := b.node.(hasPeers); ok { // a leader that commits also expires leases
+		b.judge.Run(ctx, n.Role(), b.set.backups.Duties(b.jobs), b.log)
+		return
+	}
 	log, ok := g.data.(hasRoster)
 	if !ok {
 		return
@@ -28,7 +33,7 @@ func (g *generation) judgeDuties(ctx context.Context) {
 	if !ok {
 		return
 	}
-	b, id := g.backend, rand.Int64()|1 // one ID, so that failed trials leave at most one lease
+	id := rand.Int64() | 1 // one ID, so that failed trials leave at most one lease
 	duties := b.set.backups.Duties(b.jobs)
 	duties[duty.Leases] = duty.Duty{
 		Stuck: func() bool { return b.jobs.Recent(jobs.LeaseExpiry) != nil || role.Lag() > maxLessorLag },

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -23,6 +24,7 @@ type (
 	hasRoster interface{ Roster() driver.Roster }
 	hasPeers  interface {
 		ControlConn(id uint64) *grpc.ClientConn
+		Role() duty.Role
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)

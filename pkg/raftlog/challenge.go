@@ -31,7 +31,7 @@ func (n *node) watchProgress() {
 	for _, p := range n.monitor.Tick(now, v, n.measure(now)) {
 		n.probes.put(p)
 	}
-	n.vitals.report.Store(new(n.monitor.View().Reports[s.ID]))
+	n.vitals.view.Store(new(n.monitor.View()))
 	n.challenge()
 	if s.LeadTransferee != raft.None || !n.monitor.View().Resigns() {
 		return

@@ -163,7 +163,7 @@ func (n *node) successor(avoided []uint64) (best uint64, err error) {
 		if !slices.Contains(avoided, id) {
 			has[1] = 1
 		}
-		if n.monitor.View().Suits(id) {
+		if v := n.monitor.View(); slices.Contains(v.Successors(), id) && !v.Reports[id].Probation {
 			has[2] = 1
 		}
 		if p.RecentActive && (best == 0 || slices.Compare(has[:], most[:]) > 0) {

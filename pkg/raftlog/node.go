@@ -126,7 +126,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 		return nil, err
 	}
 	n.vitals.syncs.Window = fitness.WindowElections * n.election
-	n.vitals.report.Store(&fitness.Report{})
+	n.vitals.view.Store(&fitness.View{})
 	n.publish()
 	n.useWitness(d.members.Witness)
 	return n, nil

@@ -167,7 +167,7 @@ func (w *world) runSick() {
 		healthy = slices.DeleteFunc(slices.Clone(healthy), func(h *host) bool { return h == sick })
 		w.sicken(sick)
 		w.expectService(healthy, 10*time.Second)
-		// Nodes on probation only replace a leader that takes over a second.
+		// Nodes on probation only replace a leader that takes over half a second.
 		if median := w.expectService(healthy, 6*time.Second); median > 2*normal+latencyMargin && !shaken {
 			w.failf("the median latency is %v, and was %v:%s", median, normal, w.describe())
 		}

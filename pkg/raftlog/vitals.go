@@ -18,7 +18,7 @@ type vitals struct {
 	values   latency.Meter                    // reads of the database, for which a write may wait
 	hangs    atomic.Bool                      // a write to the database
 	takeover atomic.Pointer[fitness.Takeover] // the last one that this node has tried
-	report   atomic.Pointer[fitness.Report]
+	view     atomic.Pointer[fitness.View]     // of the last tick
 
 	// These belong to the loop.
 	hang   hang
@@ -96,9 +96,10 @@ func (n *node) measure(now time.Time) fitness.Report {
 
 // Vitals returns the node's measurements of its disk, its pending writes and its links.
 func (l *Log) Vitals() fitness.Vitals {
-	r := l.node.vitals.report.Load()
+	view := l.node.vitals.view.Load()
+	r := view.Reports[l.id]
 	v := fitness.Vitals{
-		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links,
+		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links, Successors: view.Successors(),
 		ReceivedBytes: l.snapshots.received.Load(), SnapshotBytes: l.snapshots.expected.Load(),
 	}
 	if s, t := l.Status(), l.node.vitals.takeover.Load(); t != nil && s.Leads && s.Term == t.Term {

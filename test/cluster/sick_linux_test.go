@@ -3,12 +3,15 @@ package cluster
 import (
 	"context"
 	"net/http"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
@@ -129,4 +132,29 @@ func awaitProblem(t *testing.T, via *harness.Server, text string) {
 		out, _ := exec.Command(harness.KeelsonBinary(t), "status", "--endpoints="+via.Endpoint).Output() // a problem makes it fail
 		return strings.Contains(string(out), text) && !strings.Contains(string(out), "member remove")
 	})
+}
+
+// TestBackupsMoveWithLeader: two nodes lose their way to the backup, and the third one takes over.
+func TestBackupsMoveWithLeader(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	share, mounts := harness.TempDir(t), harness.TempDir(t)
+	mount := func(x *node, target string) {
+		path := filepath.Join(mounts, x.name)
+		testaid.Must(t, os.Symlink(target, path+".new"))
+		testaid.Must(t, os.Rename(path+".new", path))
+	}
+	c := startClusterWith(t, 3, func(_ int, x *node) {
+		mount(x, share)
+		x.Program = wrap(t, "KEELSON_CONTINUOUS_BACKUP="+filepath.Join(mounts, x.name, "backup"), x.Program)
+	})
+	leader := c.leader()
+	awaitHTTP(t, leader.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_restorable 1")
+	able := c.others(leader)[0]
+	for _, x := range c.others(able) {
+		mount(x, os.DevNull)
+	}
+	c.serve("the loss of the share", c.nodes...)
+	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_active 1")
+	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_uploaded_bytes_total [1-9]")
 }

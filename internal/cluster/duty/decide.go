@@ -11,8 +11,8 @@ type Note struct {
 	Able  []Kind `json:"able,omitempty"`  // the holder's other duties, or the trials that have passed
 }
 
-// outdoes reports whether a server would do better than the holder, at the most important duty in which they differ.
-func (n Note) outdoes(holder Note) bool {
+// Outdoes reports whether a server would do better than the holder, at the most important duty in which they differ.
+func (n Note) Outdoes(holder Note) bool {
 	for _, kind := range kinds {
 		able := slices.Contains(n.Able, kind)
 		switch {
@@ -62,7 +62,7 @@ func (s situation) decide() map[Kind]time.Duration {
 		}
 		proven.Stuck = append(proven.Stuck, kind)
 	}
-	if s.resigned < shortBar || !slices.ContainsFunc(s.others, func(n Note) bool { return n.outdoes(proven) }) {
+	if s.resigned < shortBar || !slices.ContainsFunc(s.others, func(n Note) bool { return n.Outdoes(proven) }) {
 		return nil
 	}
 	return bars

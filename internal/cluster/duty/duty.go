@@ -139,7 +139,7 @@ func (j *Judge) offer(ctx context.Context, role Role, duties map[Kind]Duty) {
 		own.Able = append(own.Able, j.tryAll(ctx, duties, holder.Able)...)
 	}
 	switch {
-	case own.outdoes(holder):
+	case own.Outdoes(holder):
 		role.StandBack(time.Time{})
 	case time.Since(j.resigned) < longBar:
 		role.StandBack(j.resigned.Add(longBar))

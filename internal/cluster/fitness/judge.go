@@ -127,9 +127,13 @@ func (v View) Outclassed() bool {
 	})
 }
 
-// Suits reports whether no follower would be a much better successor than node id.
-func (v View) Suits(id uint64) bool {
-	return !slices.ContainsFunc(v.others(v.Leader), func(other uint64) bool { return v.rating(id) > 2*v.rating(other)+v.Election/100 })
+// Successors returns the followers that would lead about as well as the best node.
+func (v View) Successors() []uint64 {
+	best := Never
+	for _, id := range v.Voters {
+		best = min(best, v.estimate(id))
+	}
+	return slices.DeleteFunc(v.others(v.Leader), func(id uint64) bool { return v.estimate(id) > 2*best+v.Election/20 })
 }
 
 // Resigns reports whether this node must hand the leadership over by itself: its disk hangs, and
@@ -148,7 +152,7 @@ func (v View) Resigns() bool {
 // replaces a leader that hangs.
 func (v View) rating(id uint64, without ...uint64) time.Duration {
 	if v.Reports[id].Probation {
-		return max(v.estimate(id, without...), v.Election/2)
+		return max(v.estimate(id, without...), v.Election/4)
 	}
 	return v.estimate(id, without...)
 }

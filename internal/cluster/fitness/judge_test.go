@@ -79,8 +79,8 @@ func TestJudge(t *testing.T) {
 		{"this node lacks a committed entry", "", []fact{disk(1, 900*ms), report(3, func(r *Report) { r.Committed = 10 })}},
 		{"this node is a learner", "", []fact{disk(1, 900*ms), func(v *View) { v.Self = 4 }}},
 		{"this node leads", "", []fact{disk(1, 900*ms), leading}},
-		{"this node is on probation", "", []fact{disk(1, 900*ms), probation(2)}},
-		{"on probation, and the leader hangs", SlowDisk, []fact{hung(1, 1100*ms), probation(2)}},
+		{"this node is on probation", "", []fact{disk(1, 450*ms), probation(2)}},
+		{"on probation, and the leader hangs", SlowDisk, []fact{hung(1, 600*ms), probation(2)}},
 		{"the third node is older", SlowDisk, []fact{disk(1, 900*ms), older(3)}},
 		{"the leader is older", "", []fact{older(1)}},
 		{"five: another follower is sick as well", SlowDisk, []fact{five, disk(1, 900*ms), disk(5, 900*ms)}},
@@ -103,7 +103,7 @@ func TestJudge(t *testing.T) {
 }
 
 func TestOtherDecisions(t *testing.T) {
-	suits := func(v View) bool { return v.Suits(2) }
+	suits := func(v View) bool { return slices.Contains(v.Successors(), 2) }
 	alone := []fact{leading, older(2), older(3)}
 	for _, c := range []struct {
 		name   string
@@ -118,7 +118,7 @@ func TestOtherDecisions(t *testing.T) {
 		{"or nobody has reported", View.Outclassed, false, []fact{leaderless, probation(2), older(1), older(3)}},
 		{"or its peer may be dead", View.Outclassed, false, []fact{leaderless, probation(2), witness}},
 		{"a healthy successor", suits, true, []fact{disk(3, 200*ms)}},
-		{"a slow successor", suits, false, []fact{disk(2, 50*ms)}},
+		{"a slow successor", suits, false, []fact{disk(2, 60*ms)}},
 		{"a hung leader of older nodes resigns", View.Resigns, true, slices.Concat(alone, []fact{hung(1, 5000*ms), overtaken})},
 		{"also for its database", View.Resigns, true, slices.Concat(alone, []fact{hung(1, Never)})},
 		{"not at once", View.Resigns, false, slices.Concat(alone, []fact{hung(1, 4000*ms), overtaken})},

@@ -10,6 +10,7 @@ import (
 type Vitals struct {
 	Disk, Write latency.Reading
 	Links       map[uint64]latency.Reading // to the other voters
+	Successors  []uint64                   // see View.Successors
 	Takeover    *Takeover                  // nil unless the node leads because of it
 
 	// Of the snapshot that the node is receiving; both are 0 if there is none.
