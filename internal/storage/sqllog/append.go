@@ -97,6 +97,9 @@ func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
 	if errors.Is(err, l.ErrUnavailable) {
 		l.suspectLocks()
 	}
+	if errors.Is(err, eventlog.ErrRejected) { // the store now tries smaller batches
+		l.unsent.Store(nil)
+	}
 	// Reads and probes pass while a database refuses only writes, so nothing else would show it.
 	if !errors.Is(err, eventlog.ErrStale) {
 		l.reportJob(ctx, jobs.Write, err)

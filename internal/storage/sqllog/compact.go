@@ -94,7 +94,7 @@ func (l *Log) lag() time.Duration {
 // but not the log, it would otherwise hold back compaction until the database is full.
 func maxLag() time.Duration { return 6 * heartbeat.Limit() }
 
-var errFarBehind = errors.New("this instance cannot keep up with the log, so compaction does not wait for it: check its link to the database")
+var errFarBehind = errors.New("this instance cannot keep up with the log, so compaction does not wait for it: check its link")
 
 // idleReportInterval applies while an instance is alone and has nothing new to report.
 const idleReportInterval = sharedlog.ReaderTerm / 3

@@ -54,15 +54,17 @@ type Hold struct {
 	// commit, which are not this instance's fault.
 	Locked, Done int64
 
+	rebase         bool
 	began          time.Time
 	sent, received int64 // bytes
 }
 
 // pace limits how much this instance makes the others wait, judging by its earlier holds and transfers.
 type pace struct {
-	up, down budget
-	wasCut   bool      // the last hold lost its connection
-	repaid   time.Time // when the slow holds so far will amount to no more than their share
+	up, down   budget
+	wasCut     bool      // the last hold lost its connection
+	slowRebase bool      // the last rebase was not brisk
+	repaid     time.Time // when the slow holds so far will amount to no more than their share
 }
 
 // after returns the pace after h, which has ended at now.
@@ -78,7 +80,11 @@ func (p pace) after(h *Hold, cut bool, now time.Time) pace {
 	default:
 		return p
 	}
-	if held <= briskHold+time.Duration(h.sent+h.received)*time.Second/briskRate {
+	brisk := held <= briskHold+time.Duration(h.sent+h.received)*time.Second/briskRate
+	if h.rebase {
+		p.slowRebase = !brisk
+	}
+	if brisk {
 		return p
 	}
 	if locked := now.Add(-held); p.repaid.Before(locked) {

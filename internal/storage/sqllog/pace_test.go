@@ -58,3 +58,17 @@ func TestPace(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlySlowRebasesRest(t *testing.T) {
+	p, now := pace{}, time.Now()
+	for i, c := range []struct {
+		rebase bool
+		held   time.Duration
+		want   bool
+	}{{false, time.Second, false}, {true, time.Second, true}, {false, 0, true}, {true, 0, false}} {
+		p = p.after(&Hold{Locked: 1, Done: 1 + c.held.Microseconds(), rebase: c.rebase}, false, now)
+		if p.slowRebase != c.want {
+			t.Errorf("after hold %d: %v", i, p.slowRebase)
+		}
+	}
+}

@@ -32,7 +32,9 @@ func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms re
 		if err != nil {
 			return err
 		}
-		if l.exceedsBudget(a, nil) || !l.awaitShare(ctx) {
+		// A rebase does not wait for this instance's CPU or for a round trip, so slow turns say little about it.
+		rests := l.currentPace().slowRebase && !l.awaitShare(ctx)
+		if rests || l.exceedsBudget(a, nil) {
 			l.keepForStaging(a)
 			return errNotRebased
 		}
@@ -41,7 +43,7 @@ func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms re
 		if a.Rebase.Headers == nil {
 			return errNotRebased
 		}
-		a.Hold = &Hold{began: time.Now(), sent: a.Bytes}
+		a.Hold = &Hold{began: time.Now(), sent: a.Bytes, rebase: true}
 		total, err := l.send(ctx, a)
 		l.noteHold(a.Hold, err)
 		if err != nil {

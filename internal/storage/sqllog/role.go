@@ -34,7 +34,8 @@ func (r roster) Notes(ctx context.Context) (notes []duty.Note, err error) {
 	defer r.log.lockPeriodic()()
 	err = r.with(periodic(ctx), func(c Conn) error {
 		var note []byte
-		return c.Each(ctx, r.sql.Notes, []any{notePrefix + "%", notePrefix + r.log.Instance, duty.NoteTerm.Seconds()}, []any{&note}, func() error {
+		args := []any{notePrefix + "%", notePrefix + r.log.Instance, duty.NoteTerm.Seconds()}
+		return c.Each(ctx, r.sql.Notes, args, []any{&note}, func() error {
 			notes = append(notes, duty.Note{})
 			return json.Unmarshal(note, &notes[len(notes)-1])
 		})

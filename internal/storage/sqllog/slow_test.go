@@ -82,6 +82,24 @@ func TestSlowUpload(t *testing.T) {
 	})
 }
 
+// TestUnusedStagedValue: a value that the database would refuse does not fail the batch after its own.
+func TestUnusedStagedValue(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	p := newPair(t, sharedServer(t, "postgres").fresh())
+	r := newRelay(t, withParams(p.url(p.name), "temp_file_limit", "0", "work_mem", "64kB"))
+	slow, large := p.load(t, r.url, sharedtest.Quiet()), putsAt(p.head, "large")
+	large.Records[0].Value = make([]byte, 128<<10)
+	p.putLarge(t, 1)
+	r.throttle(25*time.Millisecond, func() {})
+	if err := slow.Append(t.Context(), large); !errors.Is(err, eventlog.ErrStale) {
+		t.Fatal(err)
+	}
+	if err := putInTurn(t.Context(), slow, 1, "small", nil); errors.Is(err, eventlog.ErrRejected) {
+		t.Error(err)
+	}
+}
+
 // TestSlowDownload: an instance that knows its link reads large batches outside its turn, and small ones within.
 func TestSlowDownload(t *testing.T) {
 	t.Parallel()

@@ -82,6 +82,9 @@ func (a *Append) useStaged(staged map[string]int) {
 			a.Hold.sent -= int64(len(value))
 		}
 	}
+	if a.Hold.sent == a.Bytes { // they belong to other requests, and must not get this batch rejected
+		a.Staged = nil
+	}
 }
 
 // awaitLull precedes a plain append. A slow upload wins only if nobody else writes meanwhile, so it is worth

@@ -19,7 +19,8 @@ import (
 const (
 	// pageOf returns the seqs of as many records as fit into a number of bytes. Sizes
 	// have their own column, so no unwanted value is read.
-	pageOf = "(SELECT seq, bytes, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding FROM (SELECT seq, bytes FROM keelson_log FORCE INDEX (PRIMARY) WHERE %s) p)"
+	pageOf = "(SELECT seq, bytes, SUM(bytes) OVER (ORDER BY seq) - bytes AS preceding" +
+		" FROM (SELECT seq, bytes FROM keelson_log FORCE INDEX (PRIMARY) WHERE %s) p)"
 
 	selectFirst = "SELECT seq FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?"
 
