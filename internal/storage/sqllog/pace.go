@@ -84,6 +84,11 @@ func (p pace) after(h *Hold, cut bool, now time.Time) pace {
 	if h.rebase {
 		p.slowRebase = !brisk
 	}
+	// An instance that waits as long for the others, or for the database, is no slower than they are. Its own
+	// link accounts for the hold and about one more round trip.
+	if waited := now.Sub(h.began) - 2*held; waited > 0 {
+		p.repaid = p.repaid.Add(-lockShare * waited)
+	}
 	if brisk {
 		return p
 	}

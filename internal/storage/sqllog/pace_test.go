@@ -39,6 +39,7 @@ func TestPace(t *testing.T) {
 		"large batches":          {1000, 100 * ms, 110 * ms, 4 << 20, 0, unlimited},
 		"one hiccup":             {1, 300 * ms, 300 * ms, 400, 0, unlimited},
 		"always slow":            {1000, 100 * ms, 200 * ms, 400, 200 * ms, unlimited},
+		"all are slow":           {1000, 100 * ms, 300 * ms, 400, 0, unlimited},
 		"a slow upload":          {1, 500 * ms, 500 * ms, 64 << 10, 500 * ms, 32 << 10},
 		"cut short":              {1, 0, 1500 * ms, 400, 3500 * ms, minBudget},
 		"a database restart":     {10, 0, ms, 400, 0, unlimited},
