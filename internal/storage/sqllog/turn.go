@@ -15,7 +15,8 @@ const (
 	// TurnSilence is how long a frozen instance keeps its turn. An instance whose last turn
 	// was cut short may just be slow, so its next one gets MaxSilence.
 	TurnSilence = time.Second
-	MaxSilence  = 2 * time.Second
+	// MaxSilence keeps the pause of the other instances below 3 s.
+	MaxSilence = 2 * time.Second
 
 	// maxTurnLag is how many batches an instance may be behind if they take several pages. It
 	// catches up further before it makes others wait.
