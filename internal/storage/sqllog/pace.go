@@ -54,15 +54,17 @@ type Hold struct {
 	// commit, which are not this instance's fault.
 	Locked, Done int64
 
+	rebase         bool
 	began          time.Time
 	sent, received int64 // bytes
 }
 
 // pace limits how much this instance makes the others wait, judging by its earlier holds and transfers.
 type pace struct {
-	up, down budget
-	wasCut   bool      // the last hold lost its connection
-	repaid   time.Time // when the slow holds so far will amount to no more than their share
+	up, down   budget
+	wasCut     bool      // the last hold lost its connection
+	slowRebase bool      // the last rebase was not brisk
+	repaid     time.Time // when the slow holds so far will amount to no more than their share
 }
 
 // after returns the pace after h, which has ended at now.
@@ -78,7 +80,16 @@ func (p pace) after(h *Hold, cut bool, now time.Time) pace {
 	default:
 		return p
 	}
-	if held <= briskHold+time.Duration(h.sent+h.received)*time.Second/briskRate {
+	brisk := held <= briskHold+time.Duration(h.sent+h.received)*time.Second/briskRate
+	if h.rebase {
+		p.slowRebase = !brisk
+	}
+	// An instance that waits as long for the others, or for the database, is no slower than they are. Its own
+	// link accounts for the hold and about one more round trip.
+	if waited := now.Sub(h.began) - 2*held; waited > 0 {
+		p.repaid = p.repaid.Add(-lockShare * waited)
+	}
+	if brisk {
 		return p
 	}
 	if locked := now.Add(-held); p.repaid.Before(locked) {

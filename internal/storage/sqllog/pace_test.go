@@ -39,6 +39,7 @@ func TestPace(t *testing.T) {
 		"large batches":          {1000, 100 * ms, 110 * ms, 4 << 20, 0, unlimited},
 		"one hiccup":             {1, 300 * ms, 300 * ms, 400, 0, unlimited},
 		"always slow":            {1000, 100 * ms, 200 * ms, 400, 200 * ms, unlimited},
+		"all are slow":           {1000, 100 * ms, 300 * ms, 400, 0, unlimited},
 		"a slow upload":          {1, 500 * ms, 500 * ms, 64 << 10, 500 * ms, 32 << 10},
 		"cut short":              {1, 0, 1500 * ms, 400, 3500 * ms, minBudget},
 		"a database restart":     {10, 0, ms, 400, 0, unlimited},
@@ -55,6 +56,20 @@ func TestPace(t *testing.T) {
 		}
 		if p.rest(now) != c.rest || p.up != c.up {
 			t.Errorf("%s: a rest of %v and a budget of %d, want %v and %d", name, p.rest(now), p.up, c.rest, c.up)
+		}
+	}
+}
+
+func TestOnlySlowRebasesRest(t *testing.T) {
+	p, now := pace{}, time.Now()
+	for i, c := range []struct {
+		rebase bool
+		held   time.Duration
+		want   bool
+	}{{false, time.Second, false}, {true, time.Second, true}, {false, 0, true}, {true, 0, false}} {
+		p = p.after(&Hold{Locked: 1, Done: 1 + c.held.Microseconds(), rebase: c.rebase}, false, now)
+		if p.slowRebase != c.want {
+			t.Errorf("after hold %d: %v", i, p.slowRebase)
 		}
 	}
 }
