@@ -80,6 +80,7 @@ func (g *generation) load(ctx context.Context) error {
 		Admit:          b.responses.Admit,
 		AppendInTurn:   turns,
 		AppendRebased:  rebased,
+		Forwarded:      b.node != nil,
 		OnCommit:       b.committed,
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,

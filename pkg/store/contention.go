@@ -64,7 +64,12 @@ const maxLinger = 5 * time.Millisecond
 // linger gives the clients of a batch that took this long a moment to join the next one. Otherwise
 // two groups of busy clients would alternate, and each write would take two round trips.
 func (s *Store) linger(expected int, took time.Duration) {
-	if expected > 2 && s.rebases() && s.contention.lingering.try() {
+	switch {
+	case expected <= 2:
+	case s.opt.Forwarded && took >= maxLinger:
+		// Clients of other nodes return a round trip later, so they never all arrive.
+		s.queue.await(expected, min(took/8, maxLinger))
+	case s.rebases() && s.contention.lingering.try():
 		s.contention.lingering.note(s.queue.await(expected, min(took/2, maxLinger)))
 	}
 }

@@ -96,6 +96,9 @@ type Options struct {
 	AppendInTurn eventlog.TurnFunc
 	// AppendRebased, if the log has it, spares most of these turns.
 	AppendRebased rebase.Func
+	// Forwarded says that other nodes forward their writes to this store.
+	Forwarded bool
+
 	// OnCommit is called for every batch that this store has given to the log, with the
 	// number of its requests and records, and how long the log took.
 	OnCommit func(requests, records int, took time.Duration)
