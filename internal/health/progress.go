@@ -3,9 +3,11 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -24,6 +26,9 @@ type Progress struct {
 	SlowLinks []string  `json:"slow_links,omitempty"` // those of them that answer its probes late or never
 	Snapshot  *Transfer `json:"snapshot,omitempty"`   // that it is receiving
 	Takeover  *Takeover `json:"takeover,omitempty"`   // by which it became the leader
+
+	Handover *duty.Handover `json:"handover,omitempty"` // the last one by this server
+	Slow     bool           `json:"slow,omitempty"`     // to write to a shared database
 }
 
 // Transfer is the progress of a snapshot. Total is an estimate.
@@ -69,6 +74,14 @@ func (r *Report) judgeProgress(n *Node) {
 	case p.Blocked != "" && n.Serving && n.WriteError == "":
 		r.add("write-stalled", n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
 			"Check the disk, database or network that this names. Writes resume by themselves.")
+	}
+	if n.Progress.Slow {
+		r.warn("instance-slow", n, "its link to the database or its CPU is slow, so it lets other instances write first.",
+			"Check that machine and its network. This clears a minute after the last slow write.")
+	}
+	if h := n.Progress.Handover; h != nil && r.Time.Sub(h.At) < day {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s handed over lease expiry and backups %s ago, because it made no progress with %s.",
+			n.Label(), units.Span(r.Time.Sub(h.At).Abs()), strings.Trim(fmt.Sprint(h.Stuck), "[]")))
 	}
 	if t := n.Progress.Takeover; t != nil && seconds(t.AgoSeconds) < day && r.Node(t.From) != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s took over as the leader %s ago. %s was holding up writes, because of %s.",

@@ -3,6 +3,8 @@ package health
 import (
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/cluster/duty"
 )
 
 func TestJudgeProgress(t *testing.T) {
@@ -27,6 +29,8 @@ func TestJudgeProgress(t *testing.T) {
 		{func(a, _, _ *Node) { a.State, a.Cause = Down, causeSlowHandshake }, "down", "MTU"},
 		{func(a, _, _ *Node) { a.Progress.Takeover = &Takeover{"b", "a slow disk", 120} }, "", "b was holding up writes, because of a slow disk"},
 		{func(a, _, _ *Node) { a.Progress.Takeover = &Takeover{From: "removed"} }, "", "All is well"},
+		{func(a, _, _ *Node) { a.Progress.Slow = true }, "", "its link to the database or its CPU is slow"},
+		{func(a, _, _ *Node) { a.Progress.Handover = &duty.Handover{Stuck: []duty.Kind{duty.Snapshots}, At: now} }, "", "progress with snapshots."},
 	} {
 		r := soundCluster()
 		c.change(&r.Nodes[0], &r.Nodes[1], &r.Nodes[2])

@@ -58,7 +58,6 @@ func (n *Node) Role() duty.Role { return leaderRole{n} }
 type leaderRole struct{ node *Node }
 
 func (r leaderRole) Held() bool        { return r.node.newest().Status().Leads }
-func (leaderRole) Lag() time.Duration  { return 0 }
 func (leaderRole) StandBack(time.Time) {} // Resign chooses the successor, and no election waits for backups
 
 func (r leaderRole) Post(ctx context.Context, note duty.Note) error {

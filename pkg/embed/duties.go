@@ -25,11 +25,7 @@ func (g *generation) judgeDuties(ctx context.Context) {
 		b.judge.Run(ctx, n.Role(), b.set.backups.Duties(b.jobs), b.log)
 		return
 	}
-	log, ok := g.data.(hasRoster)
-	if !ok {
-		return
-	}
-	role, ok := log.Roster().(duty.Role) // driver.Roster is released, so it cannot gain these methods
+	role, ok := g.instanceRole()
 	if !ok {
 		return
 	}
@@ -40,6 +36,14 @@ func (g *generation) judgeDuties(ctx context.Context) {
 		Try:   func(ctx context.Context) error { return g.tryLease(auth.Internal(ctx), id) },
 	}
 	b.judge.Run(ctx, role, duties, b.log)
+}
+
+// instanceRole returns false unless the data is in a shared database.
+func (g *generation) instanceRole() (role duty.Instance, ok bool) {
+	if log, shared := g.data.(hasRoster); shared {
+		role, ok = log.Roster().(duty.Instance) // driver.Roster is released, so it cannot gain these methods
+	}
+	return role, ok
 }
 
 // tryLease grants and revokes a lease without keys, which leaves the revision alone.

@@ -14,9 +14,12 @@ func (b *backend) progress() (p health.Progress) {
 	awaited := "the database"
 	if n, ok := b.node.(hasPeers); ok {
 		p, awaited = n.Vitals(), "its disk or for a majority of the nodes"
+	} else if role, ok := b.newest().instanceRole(); ok {
+		p.Slow = role.Slow()
 	} else if b.set.place.Directory() != "" {
 		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"
 	}
+	p.Handover = b.judge.LastHandover()
 	p.PendingSeconds = max(p.PendingSeconds, b.newest().store.Pending().Seconds())
 	if p.Blocked == "" && p.PendingSeconds >= server.DefaultRequestTimeout.Seconds() {
 		p.Blocked = fmt.Sprintf("a write has waited over %v for %s", server.DefaultRequestTimeout, awaited)

@@ -157,4 +157,5 @@ func TestBackupsMoveWithLeader(t *testing.T) {
 	c.serve("the loss of the share", c.nodes...)
 	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_active 1")
 	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_uploaded_bytes_total [1-9]")
+	awaitProblem(t, able.Server, "handed over lease expiry and backups")
 }

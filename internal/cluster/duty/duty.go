@@ -12,6 +12,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
@@ -52,8 +53,6 @@ type Duty struct {
 // Role is one server's access to the role. Its methods do not retry, and notes need not be durable.
 type Role interface {
 	Held() bool
-	// Lag is how long this server has been unable to catch up with the log.
-	Lag() time.Duration
 	// Notes returns those that other servers have posted within NoteTerm.
 	Notes(ctx context.Context) ([]Note, error)
 	// Post replaces this server's note.
@@ -64,13 +63,33 @@ type Role interface {
 	StandBack(until time.Time)
 }
 
+// Instance is the Role on a shared database.
+type Instance interface {
+	Role
+	// Lag is how long this server has been unable to catch up with the log.
+	Lag() time.Duration
+	// Slow reports whether its link or its CPU has recently held up its writes.
+	Slow() bool
+}
+
 // Judge remembers how a server has done. The zero value is ready. Calls of Run must not overlap.
 type Judge struct {
 	troubles map[Kind]trouble
 	barred   map[Kind]time.Time // until when
 	resigned time.Time
 	posted   bool
+
+	last atomic.Pointer[Handover]
 }
+
+// Handover records that a server has resigned.
+type Handover struct {
+	Stuck []Kind    `json:"stuck"`
+	At    time.Time `json:"at"`
+}
+
+// LastHandover returns nil if there was none. It may be called during Run.
+func (j *Judge) LastHandover() *Handover { return j.last.Load() }
 
 // Run takes part in the handovers of role until ctx ends.
 func (j *Judge) Run(ctx context.Context, role Role, duties map[Kind]Duty, log *logrus.Entry) {
@@ -85,8 +104,10 @@ func (j *Judge) Run(ctx context.Context, role Role, duties map[Kind]Duty, log *l
 		if bars == nil {
 			continue
 		}
-		log.WithField("tasks", slices.Sorted(maps.Keys(bars))).
-			Warn("this instance makes no progress with tasks that another one can do, so it hands over lease expiry and backups")
+		stuck := slices.Sorted(maps.Keys(bars))
+		j.last.Store(&Handover{stuck, time.Now().UTC()})
+		log.WithField("tasks", stuck).
+			Warn("this server makes no progress with tasks that another one can do, so it hands over lease expiry and backups")
 		j.resigned, j.barred = time.Now(), make(map[Kind]time.Time)
 		for kind, bar := range bars {
 			j.barred[kind] = j.resigned.Add(bar)

@@ -58,8 +58,6 @@ func (w *world) lock() func() {
 	return w.mu.Unlock
 }
 
-func (seat) Lag() time.Duration { return 0 }
-
 func (s seat) Held() bool {
 	defer s.lock()()
 	return s.holders[len(s.holders)-1] == s.id

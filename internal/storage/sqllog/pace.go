@@ -65,6 +65,7 @@ type pace struct {
 	wasCut     bool      // the last hold lost its connection
 	slowRebase bool      // the last rebase was not brisk
 	repaid     time.Time // when the slow holds so far will amount to no more than their share
+	slow       time.Time // when the instance last had to let others go first, or took seconds to stage its values
 }
 
 // after returns the pace after h, which has ended at now.
@@ -128,11 +129,21 @@ func (l *Log) noteTransfer(sent, received int64, began time.Time) {
 func (l *Log) awaitShare(ctx context.Context) bool {
 	rest := l.currentPace().rest(time.Now())
 	if rest > maxRest {
+		l.noteSlow()
 		l.Monitor.Warn(l.Logger, "this instance was slow while it held the write lock, so it lets others go first: check its link and its CPU")
 		return false
 	}
 	return rest == 0 || jobs.Sleep(ctx, rest)
 }
+
+func (l *Log) noteSlow() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pace.slow = time.Now()
+}
+
+// Slow reports whether this instance's link or CPU has held up its writes in the last minute.
+func (r roster) Slow() bool { return time.Since(r.log.currentPace().slow) < time.Minute }
 
 func rowBytes(rows []eventlog.Row) (bytes int64) {
 	for i := range rows {

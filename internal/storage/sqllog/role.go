@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/duty"
 )
 
-var _ duty.Role = roster{}
+var _ duty.Instance = roster{}
 
 // notePrefix begins the rows of the roster's table that have a duty.Note. No instance has such a name, so
 // status ignores them.

@@ -13,6 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -212,5 +214,22 @@ func TestFrozenReload(t *testing.T) {
 		})
 		<-r.cut
 		testaid.Must(t, p.put(t.Context(), p.survivor))
+	})
+}
+
+func TestSlowHolderIsReported(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	eachDeployment(t, func(t *testing.T, d database) {
+		t.Parallel()
+		log := d.load(t, d.url(d.name), sharedtest.Quiet())
+		self := log.(interface{ Roster() driver.Roster }).Roster().(duty.Instance)
+		if self.Slow() {
+			t.Error("a new instance is slow")
+		}
+		testaid.Eventually(t, "it knows that it is slow", func() bool {
+			_ = putInTurn(t.Context(), log, 0, "k", func() { time.Sleep(800 * time.Millisecond) }) // it may have to rest
+			return self.Slow()
+		})
 	})
 }

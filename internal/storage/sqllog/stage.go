@@ -65,6 +65,9 @@ func (l *Log) stage(ctx context.Context, c Conn, h *Hold) (map[string]int, error
 		}
 	}
 	l.noteTransfer(int64(sent), 0, began)
+	if time.Since(began) > TurnSilence {
+		l.noteSlow()
+	}
 	return staged, nil
 }
 
