@@ -205,7 +205,8 @@ func (r *Report) judgeState(n *Node) {
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")
 	case r.shared():
 		r.add("database", n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
-			"Start the database if it is down. Otherwise fix the cause that the error or the server's log names. keelson reconnects by itself.")
+			"Start the database if it is down. Otherwise fix the cause that the error or the server's log names. "+
+				"If other instances work, check this one's link and its MTU. keelson reconnects by itself.")
 	default:
 		r.add("not-serving", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error), "Fix the cause that its log names.")
 	}
@@ -233,7 +234,8 @@ func (r *Report) judgeDown(n *Node) {
 	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
 	switch cause := n.cause(); {
 	case n.Role == Instance:
-		next = "Start it, or check its connection to the database. If it is gone for good, or came from a restored dump, it leaves this list after an hour."
+		next = "Start it, or check its connection to the database, also for large packets (MTU). " +
+			"If it is gone for good, or came from a restored dump, it leaves this list after an hour."
 	case cause == causeEmpty:
 		next = "If it should have data, stop it, and check its --data-dir and that its disk is mounted. Otherwise its log says what it is waiting for."
 	case cause == causeSwapped:
@@ -406,6 +408,7 @@ func (r *Report) judgeContinuous() {
 	case c.Conflict:
 		r.add(code, n, "Nothing is backed up: the continuous backup belongs to another server or other data, or needs encryption.",
 			`Do not delete the backup. Follow the error "NOT backed up" in the log of `+n.Label()+".")
+	case !c.Active && r.count(func(o *Node) bool { return o.State == Down && r.running(o) }) > 0: // that node may ship it
 	case !c.Active && r.Serving() && lacks < 0:
 		r.add(code, nil, "No server ships the continuous backup.", "Give every server the same --continuous-backup. After a start or a failover, wait a few seconds.")
 	case !c.Active:

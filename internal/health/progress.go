@@ -73,7 +73,7 @@ func (r *Report) judgeProgress(n *Node) {
 			"Stop other programs that keep this disk busy, raise its I/O limit, or replace it. This clears with the next fast sync.")
 	case p.Blocked != "" && n.Serving && n.WriteError == "":
 		r.add("write-stalled", n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
-			"Check the disk, database or network that this names. Writes resume by themselves.")
+			"Check the part that this names. Writes resume by themselves.")
 	}
 	if n.Progress.Slow {
 		r.warn("instance-slow", n, "its link to the database or its CPU is slow, so it lets other instances write first.",
@@ -103,12 +103,12 @@ func (r *Report) judgeSlowLinks() {
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		if len(links) > 1 && !slices.ContainsFunc(links, func(link [2]*Node) bool { return link[0] != n && link[1] != n }) {
-			r.add("link-slow", n, "The network link of "+n.Label()+" is slow, or drops large packets.", next)
+			r.add("link-slow", n, "The network link of "+n.Label()+" is slow, or loses packets.", next)
 			return
 		}
 	}
 	for _, link := range links {
-		r.add("link-slow", nil, fmt.Sprintf("The link between %s and %s is slow, or drops large packets.", link[0].Label(), link[1].Label()), next)
+		r.add("link-slow", nil, fmt.Sprintf("The link between %s and %s is slow, or loses packets.", link[0].Label(), link[1].Label()), next)
 	}
 }
 

@@ -31,6 +31,9 @@ func TestJudgeProgress(t *testing.T) {
 		{func(a, _, _ *Node) { a.Progress.Takeover = &Takeover{From: "removed"} }, "", "All is well"},
 		{func(a, _, _ *Node) { a.Progress.Slow = true }, "", "its link to the database or its CPU is slow"},
 		{func(a, _, _ *Node) { a.Progress.Handover = &duty.Handover{Stuck: []duty.Kind{duty.Snapshots}, At: now} }, "", "progress with snapshots."},
+		{func(a, b, c *Node) {
+			a.State, a.Cause, b.Continuous, c.Continuous = Down, causeSlowHandshake, &Continuous{}, &Continuous{}
+		}, "down", "seems to be running"},
 	} {
 		r := soundCluster()
 		c.change(&r.Nodes[0], &r.Nodes[1], &r.Nodes[2])

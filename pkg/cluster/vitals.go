@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health"
@@ -38,7 +39,7 @@ func (n *Node) Vitals() health.Progress {
 			continue
 		}
 		p.Hears = append(p.Hears, health.FormatID(m.ID))
-		if link.Least >= n.set.ElectionTimeout/4 || min(link.Age, heard) >= reconnectTime {
+		if slices.Contains(v.Lossy, m.ID) || min(link.Age, heard) >= reconnectTime {
 			p.SlowLinks = append(p.SlowLinks, health.FormatID(m.ID))
 		}
 	}

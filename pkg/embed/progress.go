@@ -11,7 +11,7 @@ import (
 
 // progress returns how well this server works, for status, /readyz and the metrics.
 func (b *backend) progress() (p health.Progress) {
-	awaited := "the database"
+	awaited := "the database or the link to it"
 	if n, ok := b.node.(hasPeers); ok {
 		p, awaited = n.Vitals(), "its disk or for a majority of the nodes"
 	} else if role, ok := b.newest().instanceRole(); ok {

@@ -99,7 +99,7 @@ func (l *Log) Vitals() fitness.Vitals {
 	view := l.node.vitals.view.Load()
 	r := view.Reports[l.id]
 	v := fitness.Vitals{
-		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links, Successors: view.Successors(),
+		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links, Lossy: view.Lossy, Successors: view.Successors(),
 		ReceivedBytes: l.snapshots.received.Load(), SnapshotBytes: l.snapshots.expected.Load(),
 	}
 	if s, t := l.Status(), l.node.vitals.takeover.Load(); t != nil && s.Leads && s.Term == t.Term {

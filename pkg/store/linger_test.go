@@ -15,9 +15,9 @@ import (
 
 const roundTrip = 10 * time.Millisecond
 
-type distantLog struct{ eventlog.Log }
+type quorumLog struct{ eventlog.Log }
 
-func (l distantLog) Append(ctx context.Context, b *eventlog.Batch) error {
+func (l quorumLog) Append(ctx context.Context, b *eventlog.Batch) error {
 	time.Sleep(roundTrip)
 	return l.Log.Append(ctx, b)
 }
@@ -28,7 +28,7 @@ func TestLeaderLingers(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const writes = 20
 			disk := new(memlog.Disk)
-			f, began := openOn(t, disk, distantLog{disk.Open(nil)}, Options{Forwarded: forwarded}), time.Now()
+			f, began := openOn(t, disk, quorumLog{disk.Open(nil)}, Options{Forwarded: forwarded}), time.Now()
 			var clients sync.WaitGroup
 			for i := range 4 {
 				clients.Go(func() {

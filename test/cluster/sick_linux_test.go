@@ -114,7 +114,7 @@ func TestSlowLinkIsNamed(t *testing.T) {
 	c := startCluster(t, 3)
 	leader := c.leader()
 	slow := c.others(leader)[0]
-	slow.proxy.Delay(100 * time.Millisecond)
+	slow.proxy.Delay(120 * time.Millisecond)
 	awaitProblem(t, leader.Server, "The network link of "+slow.name+" is slow")
 }
 

@@ -34,6 +34,10 @@ type View struct {
 	Synced       uint64   // the last entry on this node's disk
 	Overtaken    bool     // this node leads, and a majority without it has a later entry
 	Reports      map[uint64]Report
+
+	// Of this node's own links.
+	Recovered map[uint64]time.Duration // how long ago one was last slow, if that was recently
+	Lossy     []uint64                 // those on which many of the last probes were late
 }
 
 // Cause is what holds up a leader's writes.
@@ -97,7 +101,7 @@ func (v View) behind() bool {
 // missed returns how long a follower has waited for a leader that commits without it. It is 0
 // unless this node would serve more followers. A follower that is sick itself gains nothing.
 func (v View) missed() (wait time.Duration) {
-	prompt, gained := v.Election/10, 0
+	prompt, gained := v.prompt(), 0
 	if v.Witness != 0 || v.estimate(v.Self, v.Leader) > prompt {
 		return 0
 	}
@@ -105,7 +109,7 @@ func (v View) missed() (wait time.Duration) {
 		served := v.toLeader(id) < v.Election/2
 		servable := max(v.link(v.Self, id, latency.Reading.Worst), v.Reports[id].Disk.Worst()) <= prompt
 		switch {
-		case servable && !served:
+		case servable && !served && !v.recovering(id):
 			gained++
 			wait = max(wait, v.toLeader(id))
 		case served && v.link(v.Self, id, latency.Reading.Current) >= v.Election/2:
@@ -116,6 +120,22 @@ func (v View) missed() (wait time.Duration) {
 		return 0
 	}
 	return wait
+}
+
+// prompt is the latency of a link or disk that is beyond suspicion.
+func (v View) prompt() time.Duration { return v.Election / 10 }
+
+// recovering reports whether node id was also slow for other nodes while it waited for the leader. The
+// leader's connection has the backlog, so it is the last to recover.
+func (v View) recovering(id uint64) bool {
+	calm := func(other uint64) bool {
+		ago, recently := v.Recovered[other]
+		return !recently || ago > v.toLeader(id)
+	}
+	if id == v.Self {
+		return !slices.ContainsFunc(v.others(v.Self, v.Leader), calm)
+	}
+	return !calm(id)
 }
 
 // Outclassed reports whether another follower would be a much better leader, and needs neither

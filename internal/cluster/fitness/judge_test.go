@@ -51,6 +51,10 @@ func link(from, to uint64, d time.Duration) fact {
 	return report(from, func(r *Report) { r.Links[to] = steady(d) })
 }
 
+func recovered(id uint64, ago time.Duration) fact {
+	return func(v *View) { v.Recovered = map[uint64]time.Duration{id: ago} }
+}
+
 func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -72,6 +76,9 @@ func TestJudge(t *testing.T) {
 		{"all links are slow", "", []fact{link(2, 1, 200*ms), link(3, 1, 200*ms), link(3, 2, 150*ms)}},
 		{"it misses the third node", MissesNodes, []fact{link(1, 3, 600*ms)}},
 		{"this node's requests are stuck", MissesNodes, []fact{link(2, 1, 600*ms)}},
+		{"the third node recovers", "", []fact{link(1, 3, 9000*ms), recovered(3, 3000*ms)}},
+		{"this node recovers", "", []fact{link(1, 2, 9000*ms), recovered(3, 3000*ms)}},
+		{"it had recovered before the leader missed it", MissesNodes, []fact{link(1, 3, 600*ms), recovered(3, 3000*ms)}},
 		{"one link is only late", "", []fact{link(1, 3, 400*ms)}},
 		{"the third node has a thin link", "", []fact{link(1, 3, 5000*ms), link(2, 3, 150*ms)}},
 		{"this node has a thin link", "", []fact{link(1, 2, 5000*ms), link(2, 3, 150*ms)}},

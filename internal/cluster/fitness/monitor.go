@@ -2,6 +2,7 @@ package fitness
 
 import (
 	"maps"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -14,12 +15,16 @@ const (
 	StallElections  = 5 // how long a probe or a write may take before it hangs
 
 	probationElections = 300
-	holdBackElections  = 3 // how long a node leaves an election to better ones
-	forgetElections    = 5 // in which a leader that does well loses most of its debt
+	recoveryElections  = 15 // how long TCP may take to notice that a link works again
+	holdBackElections  = 3  // how long a node leaves an election to better ones
+	forgetElections    = 5  // in which a leader that does well loses most of its debt
 )
 
 // TrialBytes is the size of the smallest trial. It exceeds a jumbo frame, and fits TCP's initial window.
 const TrialBytes = 12 << 10
+
+// A link is lossy if lossyProbes of its last 32 probes took as long as a retransmission.
+const lossyProbes, retransmission = 6, 200 * time.Millisecond
 
 // Probe asks a node for its Report, or the witness whether it could vote. The result goes to
 // Monitor.Answered or Monitor.Failed, within a time limit.
@@ -35,6 +40,8 @@ type peer struct {
 	sent    time.Time     // the last probe
 	open    bool          // that probe has no result yet
 	failing bool
+	late    uint32    // a bit for each of the last probes
+	slow    time.Time // when the link last was
 
 	trial trial     // the last one that was answered
 	rest  time.Time // no trial begins before
@@ -87,6 +94,7 @@ func (m *Monitor) Tick(now time.Time, v View, own Report) []Probe {
 	own.Probation = now.Before(m.probation)
 	m.view = v
 	m.view.Reports = m.gather(now, own)
+	m.recallLinks(now)
 
 	verdict := m.view.Judge()
 	m.debt = max(0, m.debt+min(max(verdict.Gain, -v.Election), v.Election).Seconds()*m.tick.Seconds())
@@ -125,6 +133,24 @@ func (m *Monitor) gather(now time.Time, own Report) map[uint64]Report {
 		}
 	}
 	return reports
+}
+
+// recallLinks adds the recent past of this node's links to the view.
+func (m *Monitor) recallLinks(now time.Time) {
+	v := &m.view
+	v.Recovered, v.Lossy = map[uint64]time.Duration{}, nil
+	for id, link := range v.Reports[v.Self].Links {
+		p := m.peers[id]
+		if link.Typical > v.prompt() || link.Age >= v.Election/2 {
+			p.slow = now
+		}
+		if ago := now.Sub(p.slow); ago < recoveryElections*v.Election {
+			v.Recovered[id] = ago
+		}
+		if bits.OnesCount32(p.late) >= lossyProbes {
+			v.Lossy = append(v.Lossy, id)
+		}
+	}
 }
 
 // due reports whether the leader has used up this node's patience. A slow node has more, because
@@ -181,7 +207,10 @@ func (m *Monitor) proven(now time.Time, p *peer, verdict Verdict) bool {
 // Answered takes the answer to a probe. report is nil if it has none.
 func (m *Monitor) Answered(now time.Time, probe Probe, report *Report) {
 	p := m.finish(now, probe)
-	p.meter.End(now)
+	p.late <<= 1
+	if p.meter.End(now) >= max(retransmission, m.view.Election/5) {
+		p.late |= 1
+	}
 	p.report, p.failing = report, false
 	if probe.Bytes > 0 {
 		p.trial = trial{bytes: probe.Bytes, took: now.Sub(p.sent), ended: now}

@@ -99,3 +99,25 @@ func TestProbation(t *testing.T) {
 		}
 	}
 }
+
+func TestRecallLinks(t *testing.T) {
+	m, now := NewMonitor(100*ms), time.Unix(0, 0)
+	for i, c := range []struct {
+		probes, lateEvery int // to node 3
+		lossy, recovered  bool
+	}{{32, 16, false, false}, {32, 4, true, false}, {4, 1, true, true}, {10, 99, true, true}, {25, 99, false, false}} {
+		for n := 1; n <= c.probes; n++ {
+			now = now.Add(time.Second)
+			for _, p := range m.Tick(now, cluster(), Report{}) {
+				took := ms
+				if p.To == 3 && n%c.lateEvery == 0 {
+					took = retransmission
+				}
+				m.Answered(now.Add(took), p, nil)
+			}
+		}
+		if v := m.View(); slices.Equal(v.Lossy, []uint64{3}) != c.lossy || (len(v.Recovered) == 1) != c.recovered {
+			t.Errorf("step %d: lossy %v, recovered %v", i, v.Lossy, v.Recovered)
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 type Vitals struct {
 	Disk, Write latency.Reading
 	Links       map[uint64]latency.Reading // to the other voters
+	Lossy       []uint64                   // see View.Lossy
 	Successors  []uint64                   // see View.Successors
 	Takeover    *Takeover                  // nil unless the node leads because of it
 

@@ -128,8 +128,10 @@ func (l *Log) noteTransfer(sent, received int64, began time.Time) {
 // awaitShare reports whether this instance may hold the lock now.
 func (l *Log) awaitShare(ctx context.Context) bool {
 	rest := l.currentPace().rest(time.Now())
-	if rest > maxRest {
+	if rest > 0 {
 		l.noteSlow()
+	}
+	if rest > maxRest {
 		l.Monitor.Warn(l.Logger, "this instance was slow while it held the write lock, so it lets others go first: check its link and its CPU")
 		return false
 	}
