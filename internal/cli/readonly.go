@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -67,3 +68,15 @@ type escapedError struct{ error }
 func (e escapedError) Error() string { return printable.Lines(e.error.Error()) }
 
 func (e escapedError) Unwrap() error { return e.error }
+
+// Retrying is ReadOnly, but starts over if a compaction overtakes the read. run must print its result only after reading.
+func Retrying(run func(context.Context, *cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return ReadOnly(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+		for range 5 {
+			if err = run(ctx, cmd, args); !errors.Is(err, rpctypes.ErrCompacted) {
+				break
+			}
+		}
+		return err
+	})
+}

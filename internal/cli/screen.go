@@ -1,13 +1,19 @@
 package cli
 
 import (
+	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
+	"text/tabwriter"
+	"time"
 
 	"golang.org/x/term"
 	"golang.org/x/text/width"
+
+	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // Color is an ANSI color code. The zero value is the terminal's default.
@@ -68,4 +74,27 @@ func Truncate(text string, columns int) string {
 		}
 	}
 	return text
+}
+
+// Clock formats a time in the zone of now, with the date unless that is the same.
+func Clock(at, now time.Time) string {
+	return strings.TrimPrefix(at.In(now.Location()).Format(time.DateTime), now.Format(time.DateOnly+" "))
+}
+
+// NewTable aligns tab-separated cells as kubectl does.
+// NewTable aligns cells that end with a tab, like kubectl.
+func NewTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
+
+// PrintJSONLines prints each item as one line of JSON.
+func PrintJSONLines[T any](w io.Writer, lines []T) error {
+	for _, line := range lines {
+		text, err := json.Marshal(line)
+		if err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(w, printable.Line(string(text))); err != nil {
+			return err
+		}
+	}
+	return nil
 }

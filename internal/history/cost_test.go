@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/webdata"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -70,7 +70,7 @@ func TestCost(t *testing.T) {
 	testaid.Must(t, err)
 	defer func() { testaid.Must(t, r.Close()) }()
 	reader := &delivered{Reader: r}
-	o := &objects.Store{Reader: reader, Prefix: "/registry/", InUse: true, Server: true, Options: objects.Options{Namespace: aged.Namespace}}
+	o := &query.Store{Reader: reader, Prefix: "/registry/", InUse: true, Server: true, Options: query.Options{Namespace: aged.Namespace}}
 	reads := func(question string, most int, right bool, err error) {
 		t.Helper()
 		if reader.values > most || !right || err != nil {
@@ -83,7 +83,7 @@ func TestCost(t *testing.T) {
 
 	selection, lines := namespace.Selection(), 0
 	selection.Since = day.End.Add(-4 * time.Hour)
-	_, err = o.Log(ctx, selection, true, func(part []*objects.LogLine) error {
+	_, err = o.Log(ctx, selection, true, func(part []*query.LogLine) error {
 		lines += len(part)
 		return nil
 	})
@@ -92,7 +92,7 @@ func TestCost(t *testing.T) {
 	var edits [2][]int64 // from all versions, and from the index
 	for i := range edits {
 		reader.values = 0
-		_, err = o.Log(ctx, past.In(past.Prefix("/registry/")), i == 0, func(part []*objects.LogLine) error {
+		_, err = o.Log(ctx, past.In(past.Prefix("/registry/")), i == 0, func(part []*query.LogLine) error {
 			for _, line := range part {
 				if (len(line.Fields) > 0 || line.Change != "changed") && line.DropStatus() {
 					edits[i] = append(edits[i], line.Revision)
@@ -107,7 +107,7 @@ func TestCost(t *testing.T) {
 	reads("--at", 0, revision > 3000, err)
 	testaid.Must(t, r.Live(ctx, namespace.Selection(), revision, func(*past.Version) error { return nil })) // lists the keys, once
 	clear(blobs.names)
-	differing, err := (&objects.Diff{First: o, Second: o, Revision: [2]int64{revision}}).Differing(ctx, namespace)
+	differing, err := (&query.Diff{First: o, Second: o, Revision: [2]int64{revision}}).Differing(ctx, namespace)
 	reads("diff", 200, len(differing) > 10, err)
 	if len(blobs.names) > 4 {
 		t.Errorf("the last four hours take %d segments", len(blobs.names))
@@ -120,7 +120,7 @@ func TestCost(t *testing.T) {
 	plan, err := undelete.New(ctx, o, undelete.Request{Targets: targets, Apply: true})
 	reads("undelete", 600, err == nil && len(plan.Objects) == 51, err)
 
-	usage, _, _, err := o.Writes(ctx, objects.Breakdown{}, time.Time{})
+	usage, _, _, err := o.Writes(ctx, query.Breakdown{}, time.Time{})
 	var total int64
 	for _, amount := range usage {
 		total += amount.Count

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/inspect"
 	"github.com/keelson-io/keelson/internal/cli/kinemode"
 	"github.com/keelson-io/keelson/internal/cli/migrate"
+	"github.com/keelson-io/keelson/internal/cli/modify"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -130,6 +131,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	root.AddCommand(status.Commands(environ)...)
 	root.AddCommand(transfer.Commands(environ)...)
 	root.AddCommand(inspect.Commands(environ)...)
+	root.AddCommand(modify.Commands(environ)...)
 	root.AddCommand(versionCommand(), tokenCommand(), migrate.Command())
 	root.AddCommand(kinemode.Command(environ))
 	root.AddCommand(etcdProxyCommands()...)

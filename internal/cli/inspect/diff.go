@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -51,7 +51,7 @@ func newDiff(environ []string) *cobra.Command {
 	cli.AddOutput(cmd, &format)
 	summary := f.Bool("summary", false, "print one line for each object: created, changed or deleted")
 	flags.Access.AddSecond(f)
-	cmd.RunE = retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = cli.Retrying(func(ctx context.Context, cmd *cobra.Command, args []string) (err error) {
 		n, err := compare(ctx, cmd, flags, *m, *summary, format)
 		if err != nil {
 			return &cli.CompareError{Err: err}
@@ -83,7 +83,7 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 	if _, oldest := m.First.Revisions(); fromOldest && oldest > 1 {
 		cli.Notef(cmd, "%s, so earlier changes are not shown; a backup may have them (--from)", m.First.HistoryStart())
 	}
-	d := objects.Diff{First: m.First.Store, Second: m.Second.Store, Revision: m.Revision, Summary: summary}
+	d := query.Diff{First: m.First.Store, Second: m.Second.Store, Revision: m.Revision, Summary: summary}
 	differing, err := d.Differing(ctx, what)
 	defer func() { err = cmp.Or(err, errors.Join(d.Thinned.Err(), d.Unkept.Check(d.First, what))) }()
 	if err == nil && !d.Found {
@@ -92,7 +92,7 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 			advice += " and the namespace (-n or -A)"
 		}
 		cli.Warnf(cmd, "nothing was compared: neither side has such objects or keys; %s", advice)
-	} else if err == nil && len(differing) == 0 && len(args) == 0 && namespaceHint(cmd, what) != "" {
+	} else if err == nil && len(differing) == 0 && len(args) == 0 && source.NamespaceHint(cmd, what) != "" {
 		cli.Notef(cmd, "only the namespace default was compared; for others, use -n or -A")
 	}
 	if err != nil || len(differing) == 0 {
@@ -102,10 +102,10 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 		cli.Notef(cmd, "comparing revision %d of %s with revision %d of %s", m.Revision[0], m.First.Location, m.Revision[1], m.Second.Location)
 	}
 	var out bytes.Buffer // a retry must not repeat lines
-	err = d.Each(ctx, what.Selection(), differing, func(one objects.Difference) error {
+	err = d.Each(ctx, what.Selection(), differing, func(one query.Difference) error {
 		n++
 		if format == "json" {
-			return printJSONLines(&out, []objects.Difference{one})
+			return cli.PrintJSONLines(&out, []query.Difference{one})
 		}
 		_, err := out.WriteString(printable.Lines(one.String()))
 		return err

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -98,7 +98,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 		}
 		all.SkipManaged = !managed
 		if len(args) == 0 {
-			args = []string{objects.AllKinds}
+			args = []string{query.AllKinds}
 			if flags.Raw {
 				args = []string{""}
 			}
@@ -116,7 +116,7 @@ func addPrintFlags(cmd *cobra.Command, environ []string) *cobra.Command {
 }
 
 // printObjects prints the targets at a revision, and reports those that are missing or unreadable.
-func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, what objects.Targets, revision int64, format string) error {
+func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, what query.Targets, revision int64, format string) error {
 	out := objectFormats[format](&outputOptions{w: cmd.OutOrStdout(), one: what.Single(), managed: !all.SkipManaged, namespaces: all.AllNamespaces})
 	missing := make(map[string]string)
 	for _, t := range what {
@@ -125,7 +125,7 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		}
 	}
 	n, unreadable, example := 0, 0, ""
-	selection, thinned, unkept := what.Selection(), make(objects.Thinned), make(objects.Unkept)
+	selection, thinned, unkept := what.Selection(), make(query.Thinned), make(query.Unkept)
 	selection.Thinned, selection.Unkept = true, unkept.Add
 	err := all.Live(ctx, selection, revision, func(v *past.Version) error {
 		for _, t := range what {
@@ -149,37 +149,29 @@ func printObjects(ctx context.Context, cmd *cobra.Command, all *source.Reader, w
 		cli.Warnf(cmd, "%s", text)
 	}
 	if unreadable > 0 && slices.Contains([]string{"one", "yaml", "json"}, format) {
-		cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", objects.Count(unreadable, "object", "objects"), example)
+		cli.Warnf(cmd, "%s cannot be read, such as %s; the output has no manifests for them", query.Count(unreadable, "object", "objects"), example)
 	}
 	warnUnmatched(cmd, all)
 	err = errors.Join(thinned.Err(), unkept.Check(all.Store, what))
 	for _, t := range what {
-		if unkept.Asked(objects.Targets{t}) {
+		if unkept.Asked(query.Targets{t}) {
 			delete(missing, t.From)
 		}
 	}
 	newest, _ := all.Revisions()
 	for _, from := range slices.Sorted(maps.Keys(missing)) {
-		err = errors.Join(err, objects.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
+		err = errors.Join(err, query.ErrNotStored.Errorf("not found: %s, at revision %d of %s; keelson log shows whether it was deleted",
 			missing[from], cmp.Or(revision, newest), all.Location))
 	}
 	if n == 0 && err == nil {
-		cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, namespaceHint(cmd, what))
+		cli.Notef(cmd, "no objects found at revision %d of %s%s", cmp.Or(revision, newest), all.Location, source.NamespaceHint(cmd, what))
 	}
 	return err
-}
-
-// namespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
-func namespaceHint(cmd *cobra.Command, what objects.Targets) string {
-	if !what.Namespaced() || cmd.Flags().Changed("namespace") {
-		return ""
-	}
-	return "; to search namespaces other than default, use -n or -A"
 }
 
 func warnUnmatched(cmd *cobra.Command, o *source.Reader) {
 	if len(o.Unmatched) > 0 {
 		cli.Warnf(cmd, "-l left out %s whose labels cannot be read: "+
-			"they are encrypted (use --encryption-provider-config), damaged or compacted", objects.Count(len(o.Unmatched), "object", "objects"))
+			"they are encrypted (use --encryption-provider-config), damaged or compacted", query.Count(len(o.Unmatched), "object", "objects"))
 	}
 }

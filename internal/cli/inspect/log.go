@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -18,9 +16,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -69,18 +67,18 @@ func newLog(environ []string) *cobra.Command {
 	f.BoolVar(&l.noStatus, "no-status", false, "omit changes to status")
 	f.StringVar(&flags.Since, "since", "", "omit changes before this `time`: "+cli.TimeFormats)
 	f.StringVar(&l.until, "until", "", "omit changes after this `time`")
-	f.StringSliceVar((*[]string)(&l.by), "by", nil, "only changes by these `writers`"+writersHelp)
+	f.StringSliceVar((*[]string)(&l.by), "by", nil, "only changes by these `writers`"+source.WritersHelp)
 	f.BoolVar(&l.summary, "summary", false, "in a terminal, the same as --operations; in a pipe or with -o, group the changes by object, with those of controllers last")
 	f.BoolVar(&l.operations, "operations", false, "print one row for each command of a person or pipeline")
 	f.Int64Var(&l.operation, "operation", 0, "list the objects of the operation with this `revision`")
 	flags.AddAuditFlag()
-	cmd.RunE = retrying(func(ctx context.Context, _ *cobra.Command, args []string) error { return l.run(ctx, flags, args) })
+	cmd.RunE = cli.Retrying(func(ctx context.Context, _ *cobra.Command, args []string) error { return l.run(ctx, flags, args) })
 	return cmd
 }
 
 func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (err error) {
 	since, until, err := parsePeriod(flags.Since, l.until, time.Now())
-	if err := cmp.Or(err, l.checkFollow(), checkOperation(l.cmd, flags, l.operation)); err != nil {
+	if err := cmp.Or(err, l.checkFollow(), flags.CheckOperation(l.operation)); err != nil {
 		return err
 	}
 	all, err := flags.Open(ctx, true)
@@ -107,7 +105,7 @@ func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (e
 		list = l.printSummary
 	}
 	selection.Since, selection.Until = since, until
-	unkept := make(objects.Unkept)
+	unkept := make(query.Unkept)
 	if len(args) > 0 { // heartbeats appear only if they are named
 		selection.Unkept = unkept.Add
 	}
@@ -120,15 +118,15 @@ func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (e
 	warnUnmatched(l.cmd, all)
 	if l.follow {
 		if l.printed == 0 {
-			cli.Notef(l.cmd, "waiting for changes%s", namespaceHint(l.cmd, what))
+			cli.Notef(l.cmd, "waiting for changes%s", source.NamespaceHint(l.cmd, what))
 		}
 		return l.followChanges(ctx, all, what.Selection())
 	}
 	newest, compacted := all.Revisions()
 	if !stored {
-		return objects.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, namespaceHint(l.cmd, what))
+		return query.ErrNotStored.Errorf("no versions found in revisions %d to %d of %s%s", compacted, newest, all.Location, source.NamespaceHint(l.cmd, what))
 	}
-	if hint := namespaceHint(l.cmd, what); l.printed == 0 && hint != "" {
+	if hint := source.NamespaceHint(l.cmd, what); l.printed == 0 && hint != "" {
 		cli.Notef(l.cmd, "no changes found since that time%s", hint)
 	}
 	if compacted > 0 && (!all.Continuous || flags.Since == "" && !l.cmd.Flags().Changed("timeline") && compacted > 1) {
@@ -136,20 +134,6 @@ func (l *logger) run(ctx context.Context, flags *source.Flags, args []string) (e
 	}
 	return nil
 }
-
-// checkOperation checks --operation, which needs no namespace.
-func checkOperation(cmd *cobra.Command, flags *source.Flags, revision int64) error {
-	if !cmd.Flags().Changed("operation") {
-		return nil
-	}
-	if revision < 2 {
-		return config.Usagef("--operation=%d: use a revision that keelson log --operations lists", revision)
-	}
-	flags.DefaultToAllNamespaces()
-	return nil
-}
-
-const writersHelp = ", as in the column BY of keelson log; kubectl stands for all its commands, and without --audit-log, deletions are by unknown"
 
 // parsePeriod parses --since and --until. An empty text gives a zero time.
 func parsePeriod(from, to string, now time.Time) (since, until time.Time, err error) {
@@ -160,7 +144,7 @@ func parsePeriod(from, to string, now time.Time) (since, until time.Time, err er
 		return since, until, err
 	}
 	if until, err = cli.ParseTimeFlag("--until", to, now); err == nil && until.Before(since) {
-		err = config.Usagef("the period ends at %s, before it begins at %s", objects.FormatTime(until), objects.FormatTime(since))
+		err = config.Usagef("the period ends at %s, before it begins at %s", query.FormatTime(until), query.FormatTime(since))
 	}
 	return since, until, err
 }
@@ -178,7 +162,7 @@ type logger struct {
 
 	printed int
 	widths  []int // of the columns that are printed, except the last
-	gaps    objects.GapLines
+	gaps    query.GapLines
 }
 
 const (
@@ -206,14 +190,14 @@ func (l *logger) align(cells []string) string {
 
 func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.Selection) (stored bool, err error) {
 	parts := 0
-	write := func(lines []*objects.LogLine) error {
+	write := func(lines []*query.LogLine) error {
 		parts++
-		lines = slices.DeleteFunc(lines, func(line *objects.LogLine) bool { return line.Revision <= s.After })
+		lines = slices.DeleteFunc(lines, func(line *query.LogLine) bool { return line.Revision <= s.After })
 		if l.format == "json" {
-			return printJSONLines(l.cmd.OutOrStdout(), lines)
+			return cli.PrintJSONLines(l.cmd.OutOrStdout(), lines)
 		}
 		buffer := bufio.NewWriter(l.cmd.OutOrStdout())
-		out := newColumns(buffer)
+		out := cli.NewTable(buffer)
 		if l.widths == nil {
 			l.widths = make([]int, strings.Count(logHeader, "\t"))
 			fmt.Fprintln(out, l.align(strings.Split(logHeader, "\t")))
@@ -223,8 +207,8 @@ func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.S
 		}
 		return errors.Join(out.Flush(), buffer.Flush())
 	}
-	var held []*objects.LogLine // a gap may follow them, and must share their columns
-	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*objects.LogLine) error {
+	var held []*query.LogLine // a gap may follow them, and must share their columns
+	stored, err = all.Log(ctx, s, !l.noStatus, func(lines []*query.LogLine) error {
 		for _, line := range lines {
 			if line.IsBy(l.by) {
 				held = append(append(held, l.gaps.Before(line.Revision)...), line)
@@ -258,11 +242,11 @@ func (l *logger) printSummary(ctx context.Context, all *source.Reader, s past.Se
 	var rest string
 	switch l.format {
 	case "json":
-		return stored, errors.Join(printJSONLines(l.cmd.OutOrStdout(), l.gaps), printJSONLines(l.cmd.OutOrStdout(), lines))
+		return stored, errors.Join(cli.PrintJSONLines(l.cmd.OutOrStdout(), l.gaps), cli.PrintJSONLines(l.cmd.OutOrStdout(), lines))
 	case "":
-		lines, rest = objects.Abridge(lines, routineLines)
+		lines, rest = query.Abridge(lines, routineLines)
 	}
-	out := newColumns(l.cmd.OutOrStdout())
+	out := cli.NewTable(l.cmd.OutOrStdout())
 	fmt.Fprintln(out, logHeader)
 	for _, gap := range l.gaps {
 		fmt.Fprintln(out, strings.Join(gap.Cells(0), "\t"))
@@ -277,17 +261,4 @@ func (l *logger) printSummary(ctx context.Context, all *source.Reader, s past.Se
 		fmt.Fprintf(out, "… and %s; -o wide lists them\n", rest)
 	}
 	return stored, out.Flush()
-}
-
-func printJSONLines[T any](w io.Writer, lines []T) error {
-	for _, line := range lines {
-		text, err := json.Marshal(line)
-		if err != nil {
-			return err
-		}
-		if _, err := fmt.Fprintln(w, escape(string(text))); err != nil {
-			return err
-		}
-	}
-	return nil
 }

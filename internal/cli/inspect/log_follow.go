@@ -8,7 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -40,7 +40,7 @@ func (l *logger) followChanges(ctx context.Context, first *source.Reader, s past
 		}
 		switch {
 		case ctx.Err() != nil:
-		case objects.Denied(err):
+		case query.Denied(err):
 			return err
 		case err != nil && !failing:
 			cli.Warnf(l.cmd, "%s; retrying", err)

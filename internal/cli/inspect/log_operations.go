@@ -11,9 +11,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/audit"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -32,7 +32,7 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		}
 	}
 	if l.format == "json" {
-		return true, errors.Join(printJSONLines(l.cmd.OutOrStdout(), l.gaps), l.printOperationsJSON(report.Operations...))
+		return true, errors.Join(cli.PrintJSONLines(l.cmd.OutOrStdout(), l.gaps), l.printOperationsJSON(report.Operations...))
 	}
 	warnings, err := operations.Warnings(ctx, all.Store, s.Since, s.Until)
 	if err != nil {
@@ -47,10 +47,10 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		l.printLine("\nWarning Events:")
 	}
 	for _, w := range warnings {
-		l.printLine("  %s  %s", clock(w.First, time.Now()), escape(fmt.Sprintf("%s (%d×) %s -n %s: %s", w.Reason, w.Count, w.Object, w.Namespace, w.Message)))
+		l.printLine("  %s  %s", cli.Clock(w.First, time.Now()), escape(fmt.Sprintf("%s (%d×) %s -n %s: %s", w.Reason, w.Count, w.Object, w.Namespace, w.Message)))
 	}
 	l.printLine("")
-	if _, rest := objects.Abridge(report.Activities, 0); rest != "" {
+	if _, rest := query.Abridge(report.Activities, 0); rest != "" {
 		l.printLine("Not shown: %s; --summary -o wide lists them.", rest)
 	}
 	if n := len(report.Operations); n > 0 {
@@ -74,10 +74,10 @@ func (l *logger) explainRows(all *source.Reader, report *operations.Report) {
 }
 
 // printOperation prints the row of one operation, and its objects.
-func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets objects.Targets) error {
+func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets query.Targets) error {
 	op, err := operations.Find(ctx, all.Store, targets, l.operation)
 	switch {
-	case errors.Is(err, objects.ErrArgument):
+	case errors.Is(err, query.ErrArgument):
 		return config.Usagef("%s; keelson log --operations lists the operations", err)
 	case err != nil:
 		return err
@@ -158,19 +158,14 @@ func (l *logger) printRows(all *source.Reader, ops ...*operations.Operation) {
 	}
 }
 
-func timeOf(l *objects.LogLine) string {
+func timeOf(l *query.LogLine) string {
 	switch {
 	case l.Time != "":
-		return clock(objects.ParseTime(l.Time), time.Now())
+		return cli.Clock(query.ParseTime(l.Time), time.Now())
 	case l.Until != "":
-		return "until " + clock(objects.ParseTime(l.Until), time.Now())
+		return "until " + cli.Clock(query.ParseTime(l.Until), time.Now())
 	}
 	return "unknown"
-}
-
-// clock formats a time in the zone of now, with the date unless that is the same.
-func clock(at, now time.Time) string {
-	return strings.TrimPrefix(at.In(now.Location()).Format(time.DateTime), now.Format(time.DateOnly+" "))
 }
 
 // fit adds as many details to a line as there is room for, and counts the others. If not even one fits, they get a second line.
@@ -224,5 +219,5 @@ func (l *logger) printOperationsJSON(ops ...*operations.Operation) error {
 		}
 		rows = append(rows, r)
 	}
-	return printJSONLines(l.cmd.OutOrStdout(), rows)
+	return cli.PrintJSONLines(l.cmd.OutOrStdout(), rows)
 }

@@ -13,14 +13,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // printer prints entries one at a time, as they arrive.
 type printer interface {
-	add(e *objects.Entry) error
+	add(e *query.Entry) error
 	end() error
 }
 
@@ -81,7 +81,7 @@ type documentPrinter struct {
 	unreadable error // the single object was only described, which a script must not take for it
 }
 
-func (d *documentPrinter) add(e *objects.Entry) error {
+func (d *documentPrinter) add(e *query.Entry) error {
 	if d.one && !d.lenient && e.Object.Fields == nil && e.Resource.Name != "" {
 		d.unreadable = fmt.Errorf("%s cannot be printed as an object: %w", e.FullTitle(), e.Err)
 	}
@@ -124,7 +124,7 @@ func (d *documentPrinter) end() error {
 
 // fieldsOf returns the fields of the object, or, for a key without an object, what is known
 // about it.
-func fieldsOf(e *objects.Entry) map[string]any {
+func fieldsOf(e *query.Entry) map[string]any {
 	if e.Object.Fields != nil {
 		return e.Object.Fields
 	}
@@ -147,7 +147,7 @@ func fieldsOf(e *objects.Entry) map[string]any {
 // terminal, control characters in the value are escaped.
 type valuePrinter struct{ *outputOptions }
 
-func (p *valuePrinter) add(e *objects.Entry) error {
+func (p *valuePrinter) add(e *query.Entry) error {
 	if !errors.Is(e.Err, object.ErrNotObject) {
 		d := &documentPrinter{outputOptions: p.outputOptions, listFormat: yamlFormat, out: bufio.NewWriter(p.w), lenient: true}
 		return errors.Join(d.add(e), d.end())
@@ -165,7 +165,7 @@ func (p *valuePrinter) end() error { return nil }
 // namePrinter prints names like kubectl get -o name.
 type namePrinter struct{ out *bufio.Writer }
 
-func (n *namePrinter) add(e *objects.Entry) error {
+func (n *namePrinter) add(e *query.Entry) error {
 	_, err := fmt.Fprintln(n.out, escape(e.Title()))
 	return err
 }
@@ -181,13 +181,10 @@ type tablePrinter struct {
 }
 
 func newTablePrinter(o *outputOptions, wide bool) *tablePrinter {
-	return &tablePrinter{outputOptions: o, out: newColumns(o.w), wide: wide}
+	return &tablePrinter{outputOptions: o, out: cli.NewTable(o.w), wide: wide}
 }
 
-// newColumns aligns cells that end with a tab, like kubectl.
-func newColumns(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
-
-func (t *tablePrinter) add(e *objects.Entry) error {
+func (t *tablePrinter) add(e *query.Entry) error {
 	namespace, title, key := "", "", ""
 	if t.namespaces {
 		namespace, title = escape(e.Namespace)+"\t", "NAMESPACE\t"
@@ -209,7 +206,7 @@ func (t *tablePrinter) add(e *objects.Entry) error {
 func (t *tablePrinter) end() error { return t.out.Flush() }
 
 // created returns the creation time in the object's metadata, or why it is not known.
-func created(e *objects.Entry) string {
+func created(e *query.Entry) string {
 	at := nested.String(e.Object.Fields, "metadata", "creationTimestamp")
 	switch {
 	case errors.Is(e.Err, object.ErrEncrypted):

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cli/modify"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
@@ -144,6 +145,7 @@ func TestRetryAfterCompaction(t *testing.T) {
 		var out bytes.Buffer
 		root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
 		root.AddCommand(inspect.Commands(nil)...)
+		root.AddCommand(modify.Commands(nil)...)
 		root.SetArgs(strings.Fields(line + " --from=" + s.Endpoint))
 		root.SetOut(&out)
 		root.SetErr(hookedWriter(sync.OnceFunc(s.CompactAll)))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -50,7 +50,7 @@ func newTop(environ []string) *cobra.Command {
 	f.BoolVarP(&flags.AllNamespaces, "all-namespaces", "A", false, "count all namespaces, which is the default")
 	f.StringVar(&flags.Since, "since", "", "show the growth or the writes since this `time`: "+cli.TimeFormats)
 	cli.AddOutput(cmd, &t.format)
-	cmd.RunE = retrying(func(ctx context.Context, _ *cobra.Command, _ []string) (err error) {
+	cmd.RunE = cli.Retrying(func(ctx context.Context, _ *cobra.Command, _ []string) (err error) {
 		if t.show < 0 {
 			return config.Usagef("--show=%d: use 0 for all lines", t.show)
 		}
@@ -75,7 +75,7 @@ func newTop(environ []string) *cobra.Command {
 }
 
 type top struct {
-	objects.Breakdown
+	query.Breakdown
 	cmd    *cobra.Command
 	show   int
 	since  time.Time
@@ -91,12 +91,12 @@ func (t *top) subject() string {
 }
 
 // start returns the revision of --since, or 0.
-func (t *top) start(ctx context.Context, all *objects.Store) (int64, error) {
+func (t *top) start(ctx context.Context, all *query.Store) (int64, error) {
 	if t.since.IsZero() {
 		return 0, nil
 	}
 	revision, err := all.RevisionAt(ctx, t.since, true, 0, func(format string, args ...any) { cli.Warnf(t.cmd, format, args...) })
-	if errors.Is(err, objects.ErrNotStored) {
+	if errors.Is(err, query.ErrNotStored) {
 		_, oldest := all.Revisions()
 		if oldest > 1 {
 			cli.Notef(t.cmd, "%s, which is after --since, so earlier changes are not counted", all.HistoryStart())
@@ -109,7 +109,7 @@ func (t *top) start(ctx context.Context, all *objects.Store) (int64, error) {
 	return revision, err
 }
 
-func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
+func (t *top) printSizes(ctx context.Context, all *query.Store) error {
 	start, err := t.start(ctx, all)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
 		return err
 	}
 	if t.format != "" {
-		return t.printJSON(usage, t.subject(), "namespace", func(a objects.Amount) map[string]any {
+		return t.printJSON(usage, t.subject(), "namespace", func(a query.Amount) map[string]any {
 			row := map[string]any{"objects": a.Count, "bytes": a.Bytes, "oldVersions": a.OldCount, "oldBytes": a.OldBytes}
 			if start != 0 {
 				row["growthBytes"] = a.Growth
@@ -127,7 +127,7 @@ func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
 			return row
 		})
 	}
-	out := newColumns(t.cmd.OutOrStdout())
+	out := cli.NewTable(t.cmd.OutOrStdout())
 	endLine := func(growth string) {
 		if start != 0 {
 			fmt.Fprint(out, "\t", growth)
@@ -136,7 +136,7 @@ func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
 	}
 	fmt.Fprint(out, strings.ToUpper(t.subject()), "\tNAMESPACE\tOBJECTS\tSIZE\tOLD VERSIONS\tTHEIR SIZE")
 	endLine("GROWTH")
-	usage.Top(t.show, func(name, namespace string, a objects.Amount) {
+	usage.Top(t.show, func(name, namespace string, a query.Amount) {
 		fmt.Fprintf(out, "%s\t%s\t%d\t%s\t%d\t%s", name, namespace, a.Count, printable.Bytes(a.Bytes), a.OldCount, printable.Bytes(a.OldBytes))
 		if a.Growth < 0 {
 			endLine("-" + printable.Bytes(-a.Growth))
@@ -147,18 +147,18 @@ func (t *top) printSizes(ctx context.Context, all *objects.Store) error {
 	return out.Flush()
 }
 
-func (t *top) printWrites(ctx context.Context, all *objects.Store) error {
+func (t *top) printWrites(ctx context.Context, all *query.Store) error {
 	usage, first, last, err := all.Writes(ctx, t.Breakdown, t.since)
 	if err != nil {
 		return err
 	}
 	if t.format != "" {
-		return t.printJSON(usage, "by", t.subject(), func(a objects.Amount) map[string]any { return map[string]any{"writes": a.Count, "bytes": a.Bytes} })
+		return t.printJSON(usage, "by", t.subject(), func(a query.Amount) map[string]any { return map[string]any{"writes": a.Count, "bytes": a.Bytes} })
 	}
 	newest, compacted := all.Revisions()
 	period := "their times are unknown"
 	if !first.IsZero() {
-		period = fmt.Sprintf("%s until %s, %v", objects.FormatTime(first), objects.FormatTime(last), last.Sub(first))
+		period = fmt.Sprintf("%s until %s, %v", query.FormatTime(first), query.FormatTime(last), last.Sub(first))
 	}
 	switch oldest := max(compacted, 1) + 1; {
 	case oldest > newest:
@@ -168,15 +168,15 @@ func (t *top) printWrites(ctx context.Context, all *objects.Store) error {
 	case !first.IsZero():
 		cli.Printf(t.cmd, "%s", period)
 	}
-	out := newColumns(t.cmd.OutOrStdout())
+	out := cli.NewTable(t.cmd.OutOrStdout())
 	fmt.Fprintf(out, "BY\t%s\tWRITES\tBYTES\n", strings.ToUpper(t.subject()))
 	var total int64
-	usage.Top(t.show, func(by, name string, a objects.Amount) {
+	usage.Top(t.show, func(by, name string, a query.Amount) {
 		fmt.Fprintf(out, "%s\t%s\t%d\t%s\n", by, name, a.Count, printable.Bytes(a.Bytes))
 		total = a.Count // the last row has the sum
 	})
 	err = out.Flush()
-	whole := all.Readable == nil && !all.Continuous && t.since.IsZero() && t.Breakdown == objects.Breakdown{}
+	whole := all.Readable == nil && !all.Continuous && t.since.IsZero() && t.Breakdown == query.Breakdown{}
 	if missing := newest - max(compacted, 1) - total; missing > 0 && whole {
 		cli.Notef(t.cmd, "%d revisions are not counted: they were skipped, or are Leases and Events that an older release has compacted", missing)
 	}
@@ -184,9 +184,9 @@ func (t *top) printWrites(ctx context.Context, all *objects.Store) error {
 }
 
 // printJSON prints the largest amounts under the two names, and the total of all.
-func (t *top) printJSON(usage objects.Usage, first, second string, fields func(objects.Amount) map[string]any) error {
-	items, total := []map[string]any{}, objects.Amount{}
-	usage.Top(0, func(a, b string, amount objects.Amount) {
+func (t *top) printJSON(usage query.Usage, first, second string, fields func(query.Amount) map[string]any) error {
+	items, total := []map[string]any{}, query.Amount{}
+	usage.Top(0, func(a, b string, amount query.Amount) {
 		total = amount // the last row has the sum
 		if len(items) < min(cmp.Or(t.show, len(usage)), len(usage)) {
 			item := fields(amount)

@@ -12,13 +12,14 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/modify"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/kube/webdata"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
@@ -44,7 +45,7 @@ func (s *webSource) Timeline(ctx context.Context, q web.TimelineQuery) (t *web.T
 		}
 		if err := s.addPlan(ctx, all, q, now, t); err != nil {
 			t.Plan = "There is no plan: " + err.Error()
-			if errors.Is(err, objects.ErrNotStored) || errors.Is(err, past.ErrCompacted) {
+			if errors.Is(err, query.ErrNotStored) || errors.Is(err, past.ErrCompacted) {
 				t.Plan += "\nIn a terminal, keelson undo also searches the server's backups."
 			}
 		}
@@ -101,10 +102,10 @@ func (s *webSource) addPlan(ctx context.Context, all *source.Reader, q web.Timel
 	} else if len(r.By) > 0 {
 		choice = " --by=" + shellquote.Word(q.By) + flags
 	}
-	commands := undoCommands{again: "keelson undo" + all.Scope() + choice, flags: flags}
-	t.Moment, t.OneOperation, t.Lines = plan.Time, plan.Operation != nil, planPrinter{plan, commands, now}.lines()
+	command := "keelson undo" + all.Scope() + choice
+	t.Moment, t.OneOperation, t.Lines = plan.Time, plan.Operation != nil, modify.PlanLines(plan, command, flags, now)
 	if len(plan.Steps) > 0 {
-		t.Command = commands.again
+		t.Command = command
 	}
 	return nil
 }

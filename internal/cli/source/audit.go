@@ -5,7 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
@@ -47,3 +47,7 @@ func (o *Flags) WarnOfAudit() {
 		o.once(cli.Warnf, "the audit log matches none of these changes; check that it covers the period and all API servers (docs/audit.md)")
 	}
 }
+
+// WritersHelp ends the help of --by.
+const WritersHelp = ", as in the column BY of keelson log; kubectl stands for all its commands, " +
+	"and without --audit-log, deletions are by unknown"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -54,7 +54,7 @@ func (o *Flags) names(ctx context.Context, kind string) (names []string) {
 	}
 	defer func() { _ = all.Close() }()
 	what, err := all.Find(ctx, []string{kind})
-	if err != nil || kind == objects.AllKinds {
+	if err != nil || kind == query.AllKinds {
 		return nil
 	}
 	keys := past.Selection{Ranges: what.Selection().Ranges, Pick: past.PickOutline, Match: func(key []byte) bool {

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube/audit"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -27,7 +27,7 @@ var escape = printable.Line
 
 // Flags select the sources and the objects to read from them.
 type Flags struct {
-	objects.Options
+	query.Options
 	Access     cli.AccessFlags
 	From       []string
 	Since      string
@@ -156,7 +156,7 @@ func (o *Flags) AddSinceFlag() {
 func (o *Flags) namedKeys() (ranges []past.Range) {
 	for _, arg := range o.cmd.Flags().Args() {
 		if o.IsKey(arg) {
-			ranges = append(ranges, objects.KeyTarget(arg).Range)
+			ranges = append(ranges, query.KeyTarget(arg).Range)
 		}
 	}
 	return ranges
@@ -221,8 +221,28 @@ func (o *Flags) once(say func(*cobra.Command, string, ...any), text string) {
 
 // usage turns an invalid argument into a usage error.
 func usage(err error) error {
-	if errors.Is(err, objects.ErrArgument) {
+	if errors.Is(err, query.ErrArgument) {
 		return config.Usagef("%s", err)
 	}
 	return err
+}
+
+// CheckOperation checks --operation, which needs no namespace.
+func (o *Flags) CheckOperation(revision int64) error {
+	if !o.cmd.Flags().Changed("operation") {
+		return nil
+	}
+	if revision < 2 {
+		return config.Usagef("--operation=%d: use a revision that keelson log --operations lists", revision)
+	}
+	o.DefaultToAllNamespaces()
+	return nil
+}
+
+// NamespaceHint ends the message about an empty result, if the user may have forgotten the namespace.
+func NamespaceHint(cmd *cobra.Command, what query.Targets) string {
+	if !what.Namespaced() || cmd.Flags().Changed("namespace") {
+		return ""
+	}
+	return "; to search namespaces other than default, use -n or -A"
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -95,7 +95,7 @@ func (r reach) explain(command string) (text string) {
 	case r.whole && r.oldest.IsZero():
 		text = "\nThe history reaches back to the first write."
 	case !r.oldest.IsZero():
-		text = "\nThe history reaches back to " + objects.LocalTime(r.oldest) + "."
+		text = "\nThe history reaches back to " + query.LocalTime(r.oldest) + "."
 	}
 	if len(r.backups) == 0 {
 		return text
@@ -117,7 +117,7 @@ func (o *Reader) Reach(ctx context.Context) string {
 
 // Explain adds Reach to an error that a longer history might have prevented.
 func (o *Reader) Explain(ctx context.Context, err error) error {
-	if !errors.Is(err, objects.ErrNotStored) && !errors.Is(err, past.ErrCompacted) {
+	if !errors.Is(err, query.ErrNotStored) && !errors.Is(err, past.ErrCompacted) {
 		return err
 	}
 	return advice.Hint(err, "%s", o.Reach(ctx))

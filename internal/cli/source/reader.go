@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -24,7 +24,7 @@ import (
 
 // Reader is an opened source, or several joined ones.
 type Reader struct {
-	*objects.Store
+	*query.Store
 	Location cli.Location
 	From     []string // the sources as given on the command line
 	Joined   bool
@@ -42,8 +42,8 @@ type Reader struct {
 	timelines  []*timeline // those of continuous backups that were read
 }
 
-// Targets resolves the arguments of the command; see objects.Store.FindOrDefault.
-func (o *Reader) Targets(ctx context.Context, args []string) (objects.Targets, error) {
+// Targets resolves the arguments of the command; see query.Store.FindOrDefault.
+func (o *Reader) Targets(ctx context.Context, args []string) (query.Targets, error) {
 	what, err := o.FindOrDefault(ctx, args)
 	return what, usage(err)
 }
@@ -66,12 +66,12 @@ func (o *Flags) openPart(ctx context.Context, from part, second bool) (*Reader, 
 
 // prepare returns a Reader that is not open yet.
 func (o *Flags) prepare(at cli.Location) (*Reader, error) {
-	all := &Reader{Location: at, From: []string{at.String()}, cmd: o.cmd, flags: o, Store: &objects.Store{
+	all := &Reader{Location: at, From: []string{at.String()}, cmd: o.cmd, flags: o, Store: &query.Store{
 		Options: o.Options, Name: at.String(), Prefix: o.keyPrefix(), Server: at.Kind == cli.KindServer, Windowed: o.Since != "",
 		Audit: o.audit, Warn: func(text string) { o.once(cli.Warnf, escape(text)) },
 	}}
 	var err error
-	if all.Labels, err = objects.ParseSelector(o.selector); err != nil {
+	if all.Labels, err = query.ParseSelector(o.selector); err != nil {
 		return nil, usage(err)
 	}
 	if o.Encryption != "" {
@@ -194,7 +194,7 @@ func (p historyProgress) Versions(ctx context.Context, sel past.Selection, fn fu
 
 // Origin says what the source is, for the banner of a page that is not live.
 func (o *Reader) Origin() string {
-	at, started := o.Location, objects.FormatTime(time.Now())
+	at, started := o.Location, query.FormatTime(time.Now())
 	switch {
 	case len(o.timelines) > 0 && len(o.From) == 1:
 		return "a continuous backup, read at " + started
@@ -207,9 +207,9 @@ func (o *Reader) Origin() string {
 	}
 	switch file := backupAt(at, fileTime(at.Address)); {
 	case file.exact:
-		return "a backup taken at " + objects.FormatTime(file.taken)
+		return "a backup taken at " + query.FormatTime(file.taken)
 	case !file.taken.IsZero():
-		return "a backup file last modified at " + objects.FormatTime(file.taken)
+		return "a backup file last modified at " + query.FormatTime(file.taken)
 	}
 	return "a backup"
 }

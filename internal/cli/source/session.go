@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
@@ -77,7 +77,7 @@ func (o *Reader) openServer(ctx context.Context, p cli.Location, second bool, le
 		return r, nil
 	}
 	o.Readable = s.Readable
-	return objects.Restrict(r, s.Readable, o.notice), nil
+	return query.Restrict(r, s.Readable, o.notice), nil
 }
 
 // notice warns that the result may be incomplete. A command prints each text once.
@@ -105,7 +105,7 @@ func (s *Session) loadPermissions(ctx context.Context, flags *Flags, second bool
 	if len(ranges) == 0 {
 		return fmt.Errorf("%w: this user has no right to read these keys", rpctypes.ErrPermissionDenied)
 	}
-	s.Readable = objects.MergeRanges(ranges)
+	s.Readable = query.MergeRanges(ranges)
 	s.Key = s.Readable[0].From
 	return nil
 }
@@ -116,7 +116,7 @@ func (s *Session) canRead(ctx context.Context, r past.Range) (bool, error) {
 		opts = append(opts, clientv3.WithSerializable())
 	}
 	_, err := s.Get(ctx, cmp.Or(r.From, "\x00"), opts...)
-	if objects.Denied(err) {
+	if query.Denied(err) {
 		return false, nil
 	}
 	if code := status.Code(err); code == codes.Unimplemented || code == codes.Unknown {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/decodecheck"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -66,7 +66,7 @@ func newCheck(environ []string) *cobra.Command {
 		if format == "json" {
 			write = printCheckJSON
 		}
-		report := func(at cli.Location, r kubecheck.Report) error {
+		report := func(at cli.Location, r decodecheck.Report) error {
 			if err := write(cmd.OutOrStdout(), at, r); err != nil {
 				return err
 			}
@@ -93,7 +93,7 @@ func newCheck(environ []string) *cobra.Command {
 			}
 			return err
 		}
-		return report(at, kubecheck.Report{Report: r})
+		return report(at, decodecheck.Report{Report: r})
 	}
 	return cmd
 }
@@ -147,13 +147,13 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	}
 }
 
-func printCheckJSON(w io.Writer, _ cli.Location, r kubecheck.Report) error {
+func printCheckJSON(w io.Writer, _ cli.Location, r decodecheck.Report) error {
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	return encoder.Encode(r)
 }
 
-func printCheck(w io.Writer, at cli.Location, r kubecheck.Report) error {
+func printCheck(w io.Writer, at cli.Location, r decodecheck.Report) error {
 	if err := printFindings(w, r.Report); err != nil {
 		return err
 	}
@@ -207,7 +207,7 @@ func summary(at cli.Location, r *check.Report) string {
 		case len(r.Notes) > 0:
 			verdict = "no damage found, but see the notes"
 		}
-		return fmt.Sprintf("%s: %s, revision %d: %s\n", at, objects.Count(int(r.Keys), "object", "objects"), r.Revision, verdict)
+		return fmt.Sprintf("%s: %s, revision %d: %s\n", at, query.Count(int(r.Keys), "object", "objects"), r.Revision, verdict)
 	}
 	return fmt.Sprintf("%s (%s): %d records, %d keys, %d leases, revision %d, compacted %d: %s\n",
 		at, r.Driver, r.Records, r.Keys, r.Leases, r.Revision, r.Compacted, verdict)

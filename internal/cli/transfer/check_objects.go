@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	kubecheck "github.com/keelson-io/keelson/internal/kube/check"
+	"github.com/keelson-io/keelson/internal/kube/decodecheck"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -17,7 +17,7 @@ import (
 // checkObjects checks the data that the server's flags select, or else the source that get would
 // read, and passes the result to report.
 func checkObjects(cmd *cobra.Command, environ []string, flags *source.Flags, data *cli.DataFlags,
-	report func(cli.Location, kubecheck.Report) error,
+	report func(cli.Location, decodecheck.Report) error,
 ) error {
 	return cli.ReadOnly(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		all, err := openObjects(ctx, cmd, environ, flags, data)
@@ -26,7 +26,7 @@ func checkObjects(cmd *cobra.Command, environ []string, flags *source.Flags, dat
 		}
 		defer func() { err = errors.Join(err, all.Close()) }()
 		before := len(all.Notices)
-		r, err := kubecheck.Objects(ctx, all.Store, flags.Encryption, all.EncryptionConfig)
+		r, err := decodecheck.Objects(ctx, all.Store, flags.Encryption, all.EncryptionConfig)
 		if err != nil {
 			return err
 		}

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -26,7 +26,7 @@ func (p *planner) planApply(ctx context.Context) {
 	p.plan.secrets = make(map[string]map[string]any)
 	for _, c := range p.candidates {
 		e, made := p.prepare(c)
-		o := &restore.Object{
+		o := &apply.Object{
 			Title: e.FullTitle(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
 			UID: c.uid, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
 		}
@@ -86,7 +86,7 @@ func (p *planner) replaceAdvice() string {
 
 // Result is the outcome of Plan.Apply.
 type Result struct {
-	restore.Summary
+	apply.Summary
 	Total    int
 	Warnings []string // from the API server
 	Advice   []string
@@ -111,24 +111,24 @@ func (p *Plan) Subset(wanted func(title string) bool) *Plan {
 	return &subset
 }
 
-// Apply creates the objects through an API server; see restore.Run. The texts of its outcomes are safe to print.
-func (p *Plan) Apply(ctx context.Context, api *client.Client, options restore.Options) (r Result, err error) {
+// Apply creates the objects through an API server; see apply.Run. The texts of its outcomes are safe to print.
+func (p *Plan) Apply(ctx context.Context, api *client.Client, options apply.Options) (r Result, err error) {
 	report := options.Report
-	options.Report = func(o restore.Outcome) {
+	options.Report = func(o apply.Outcome) {
 		if result, cause, ok := strings.Cut(o.Text, ": "); ok {
-			o.Text = result + ": " + objects.MaskQuoted(cause, p.secrets[o.Title])
+			o.Text = result + ": " + query.MaskQuoted(cause, p.secrets[o.Title])
 		}
 		o.Text = escape(o.Text)
 		report(o)
 	}
 	for _, o := range p.unreadable {
-		options.Report(restore.Failure(o.Title, o.Err))
+		options.Report(apply.Failure(o.Title, o.Err))
 	}
-	r.Summary, err = restore.Run(ctx, api, p.Objects, options)
+	r.Summary, err = apply.Run(ctx, api, p.Objects, options)
 	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
 	for _, o := range p.Objects {
 		for _, text := range o.Warnings {
-			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(objects.MaskQuoted(text, p.secrets[o.Title])))
+			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(query.MaskQuoted(text, p.secrets[o.Title])))
 		}
 	}
 	if p.ifCreated != "" && r.Created > 0 && !options.DryRun {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -105,7 +105,7 @@ func (p *planner) add(c *candidate) *candidate {
 }
 
 // addState selects the objects that existed at a revision.
-func (p *planner) addState(ctx context.Context, what objects.Targets, revision int64) (found []*candidate, err error) {
+func (p *planner) addState(ctx context.Context, what query.Targets, revision int64) (found []*candidate, err error) {
 	s := what.Selection()
 	s.Thinned = true // such an object counts as unreadable
 	err = p.Live(ctx, s, revision, func(v *past.Version) error {
@@ -118,7 +118,7 @@ func (p *planner) addState(ctx context.Context, what objects.Targets, revision i
 }
 
 // read decodes the object that a key held at a revision; 0 is the newest. It returns nil if there was none.
-func (p *planner) read(ctx context.Context, key string, revision int64) (e *objects.Entry, err error) {
+func (p *planner) read(ctx context.Context, key string, revision int64) (e *query.Entry, err error) {
 	err = p.Live(ctx, past.In(past.Key(key)), revision, func(v *past.Version) error {
 		e = p.Peek(v)
 		return nil
@@ -126,7 +126,7 @@ func (p *planner) read(ctx context.Context, key string, revision int64) (e *obje
 	return e, err
 }
 
-func (p *planner) parse(key string) *objects.Entry {
+func (p *planner) parse(key string) *query.Entry {
 	return p.ParseKey(&past.Version{Key: []byte(key)})
 }
 
@@ -135,7 +135,7 @@ func (v *version) stored(key string) *past.Version {
 }
 
 // decode returns the unmasked object of a candidate.
-func (p *planner) decode(c *candidate) *objects.Entry { return p.Peek(c.stored(c.key)) }
+func (p *planner) decode(c *candidate) *query.Entry { return p.Peek(c.stored(c.key)) }
 
 // under returns the range of the keys that continue the store's prefix with begin.
 func (p *planner) under(begin string) []past.Range {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -20,20 +20,20 @@ const earlierWindow = time.Hour
 
 // contents selects a namespace or a custom resource definition with everything it contains;
 // nil if t is another object.
-func (p *planner) contents(t objects.Target) objects.Targets {
+func (p *planner) contents(t query.Target) query.Targets {
 	e := p.parse(t.From)
 	if !t.Single() || p.NoContents || !hasContents(e.Resource) {
 		return nil
 	}
-	all := objects.Targets{t}
+	all := query.Targets{t}
 	if e.Resource.Name == "namespaces" {
-		all = append(all, objects.Target{Range: past.Prefix(p.Prefix), Match: func(key []byte) bool {
+		all = append(all, query.Target{Range: past.Prefix(p.Prefix), Match: func(key []byte) bool {
 			return p.ParseKey(&past.Version{Key: key}).Namespace == e.Name
 		}})
 		all = append(all, p.OpenShift(e.Name)...)
 	} else {
 		plural, group, _ := strings.Cut(e.Name, ".")
-		all = append(all, objects.Target{Range: past.Prefix(p.Prefix + group + "/" + plural + "/")})
+		all = append(all, query.Target{Range: past.Prefix(p.Prefix + group + "/" + plural + "/")})
 	}
 	return all
 }
@@ -63,7 +63,7 @@ func (d deletion) includes(end *version) bool {
 }
 
 // deletions returns the last two deletions of a container that began no later than right after the revision until.
-func (p *planner) deletions(ctx context.Context, t objects.Target, until int64) (last, previous deletion, err error) {
+func (p *planner) deletions(ctx context.Context, t query.Target, until int64) (last, previous deletion, err error) {
 	err = p.loadKeys(ctx, past.PickOutline, []past.Range{t.Range}, t.From)
 	var created int64
 	for _, v := range p.index[t.From].versions() {
@@ -90,7 +90,7 @@ func (p *planner) reversible(d deletion) bool {
 }
 
 // selectContainer selects a namespace or a definition with everything in it.
-func (p *planner) selectContainer(ctx context.Context, t objects.Target, within objects.Targets) error {
+func (p *planner) selectContainer(ctx context.Context, t query.Target, within query.Targets) error {
 	if p.pastVersion() {
 		return p.selectPastContainer(ctx, t, within)
 	}
@@ -122,7 +122,7 @@ func (p *planner) selectContainer(ctx context.Context, t objects.Target, within 
 }
 
 // reverse selects what a container had at revision, the last one before its deletion.
-func (p *planner) reverse(ctx context.Context, t objects.Target, within objects.Targets, began deletion, revision int64) error {
+func (p *planner) reverse(ctx context.Context, t query.Target, within query.Targets, began deletion, revision int64) error {
 	if _, err := p.addState(ctx, within, revision); err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (p *planner) reverse(ctx context.Context, t objects.Target, within objects.
 }
 
 // loadContents indexes the objects of a container, except those that were gone long before its deletion.
-func (p *planner) loadContents(ctx context.Context, within objects.Targets, began deletion) error {
+func (p *planner) loadContents(ctx context.Context, within query.Targets, began deletion) error {
 	s := within.Selection()
 	if began.time.IsZero() || !p.Server || began.inGap {
 		return p.load(ctx, past.PickOutline, s.Ranges, within.Match)
@@ -179,7 +179,7 @@ func (p *planner) replaceThinned(revision int64) {
 
 // selectPastContainer selects what a container had at the requested revision. If a deletion began right
 // after it, the objects that were deleted just before count too. The web UI and warnings name such revisions.
-func (p *planner) selectPastContainer(ctx context.Context, t objects.Target, within objects.Targets) error {
+func (p *planner) selectPastContainer(ctx context.Context, t query.Target, within query.Targets) error {
 	found, err := p.addState(ctx, within, p.Revision)
 	if err != nil || len(found) == 0 {
 		return cmp.Or(err, p.notFound(t))
@@ -199,7 +199,7 @@ func (p *planner) selectPastContainer(ctx context.Context, t objects.Target, wit
 
 // selectSurvivors selects the objects that were written in the gap after a revision and still
 // existed at its end. They replace their versions from before the gap.
-func (p *planner) selectSurvivors(within objects.Targets, revision int64) {
+func (p *planner) selectSurvivors(within query.Targets, revision int64) {
 	var survivors []*candidate
 	for _, key := range p.indexed(within.Match) {
 		for _, v := range p.index[key].writes() {
@@ -218,7 +218,7 @@ func (p *planner) selectSurvivors(within objects.Targets, revision int64) {
 
 // selectEarlier selects the objects that were deleted shortly before their container, as tools do
 // that uninstall an application. unindexed says why the index lacks the contents, if it does.
-func (p *planner) selectEarlier(t objects.Target, within objects.Targets, began deletion, unindexed error) {
+func (p *planner) selectEarlier(t query.Target, within query.Targets, began deletion, unindexed error) {
 	revision := began.revision - 1
 	if began.inGap {
 		p.warnf("the deletion of %s began in a gap of the history, after revision %d; "+
@@ -268,7 +268,7 @@ func (p *planner) originals(c *candidate, began deletion) (revisions []int64) {
 }
 
 // markRecreated marks the candidates that were created again after a revision, and those that exist now.
-func (p *planner) markRecreated(ctx context.Context, within objects.Targets, revision int64) error {
+func (p *planner) markRecreated(ctx context.Context, within query.Targets, revision int64) error {
 	for _, key := range p.indexed(within.Match) {
 		for _, v := range p.index[key].writes() {
 			if c := p.byKey[key]; c != nil && v.created > max(revision, c.revision) && (c.again == 0 || !v.leaving()) {
@@ -286,7 +286,7 @@ func (p *planner) markRecreated(ctx context.Context, within objects.Targets, rev
 
 // noteDeletion points to the contents of a namespace or definition before a deletion that
 // undelete does not reverse.
-func (p *planner) noteDeletion(t objects.Target, d deletion) {
+func (p *planner) noteDeletion(t query.Target, d deletion) {
 	if p.reversible(d) {
 		p.warnf("%s was deleted %s and created again; to restore what it contained before that, add --revision=%d", t.Label, d.when(), d.revision-1)
 	}
@@ -294,7 +294,7 @@ func (p *planner) noteDeletion(t objects.Target, d deletion) {
 
 // noteLate warns of a revision during the deletion of t. It names a better one, because the log
 // of t lists only its own revisions, at which its contents may be long outdated.
-func (p *planner) noteLate(ctx context.Context, t objects.Target) {
+func (p *planner) noteLate(ctx context.Context, t query.Target) {
 	advice := p.Store.OlderAdvice("them")
 	if began, _, err := p.deletions(ctx, t, p.Revision-1); err == nil && p.reversible(began) {
 		advice = fmt.Sprintf("for what it contained before its deletion began, use --revision=%d", began.revision-1)
@@ -303,7 +303,7 @@ func (p *planner) noteLate(ctx context.Context, t objects.Target) {
 }
 
 // warnNotGone warns if a namespace or definition is restored while its deletion is in progress.
-func (p *planner) warnNotGone(t objects.Target) {
+func (p *planner) warnNotGone(t query.Target) {
 	if !p.InUse || p.index[t.From].last().end != nil {
 		return
 	}

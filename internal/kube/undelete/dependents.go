@@ -11,8 +11,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -30,7 +30,7 @@ func (p *planner) selectOwned(ctx context.Context) error {
 		dependents := slices.Clone(p.candidates[before:])
 		before = len(p.candidates)
 		for _, c := range dependents {
-			t := objects.Target{Range: past.Key(c.key), Label: p.parse(c.key).FullTitle()}
+			t := query.Target{Range: past.Key(c.key), Label: p.parse(c.key).FullTitle()}
 			if within := p.contents(t); within != nil && (!c.doomed || c.deleting) {
 				if err := p.selectContainer(ctx, t, within); err != nil {
 					p.warnf("the contents of %s may be missing: %s", t.Label, err)
@@ -234,7 +234,7 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 		follows := func(s scope) bool { return c.err != nil && first[s] != 0 && c.goneSince(first[s]) }
 		custom := follows(scope{"", true}) || follows(scope{c.namespace, true})
 		if custom || follows(scope{c.namespace, false}) || anywhere && follows(scope{"", false}) {
-			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, objects.DecryptAdvice(c.err))
+			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, query.DecryptAdvice(c.err))
 		}
 		if custom && slices.Contains(workloadData, c.resource.Kind) {
 			p.byKey[c.key], p.candidates = c, append(p.candidates, c) // even if its successor is a candidate
@@ -242,7 +242,7 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 	}
 	if len(names) > 0 {
 		p.warnf("%s, such as %s, may belong to the restored objects%s; "+
-			"to restore an object without its dependents, use --revision", objects.Count(len(names), "unreadable object", "unreadable objects"), names[0], advice)
+			"to restore an object without its dependents, use --revision", query.Count(len(names), "unreadable object", "unreadable objects"), names[0], advice)
 	}
 }
 

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 )
 
-// ErrNotFound means that the history has no version of a named object. It is also an objects.ErrNotStored.
-var ErrNotFound = objects.ErrNotStored.Errorf("not found")
+// ErrNotFound means that the history has no version of a named object. It is also an query.ErrNotStored.
+var ErrNotFound = query.ErrNotStored.Errorf("not found")
 
 // OlderAdvice also records that the plan may lack something.
 func (p *planner) OlderAdvice(pronoun string) string {
@@ -17,7 +17,7 @@ func (p *planner) OlderAdvice(pronoun string) string {
 	return p.Store.OlderAdvice(pronoun)
 }
 
-func (p *planner) notFound(t objects.Target) error {
+func (p *planner) notFound(t query.Target) error {
 	if p.pastVersion() {
 		return p.absentThen("not found: " + t.Label + ",")
 	}
@@ -25,23 +25,23 @@ func (p *planner) notFound(t objects.Target) error {
 	return fmt.Errorf("%w: %s, in revisions %d to %d of %s; %s", ErrNotFound, t.Label, compacted, newest, p.Name, p.OlderAdvice("it"))
 }
 
-func (p *planner) notDeleted(t objects.Target) error {
+func (p *planner) notDeleted(t query.Target) error {
 	err := fmt.Errorf("%s was not deleted; for a past version use --revision or --at (keelson log lists them)", t.Label)
 	if _, compacted := p.Revisions(); compacted > 1 {
-		return objects.ErrNotStored.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, p.OlderAdvice("that one"))
+		return query.ErrNotStored.Errorf("%w; if it has replaced an object that was deleted by revision %d, %s", err, compacted, p.OlderAdvice("that one"))
 	}
 	return err
 }
 
 func (p *planner) nothingFound() error {
 	if len(p.candidates) > 0 && len(p.Labels) > 0 {
-		return fmt.Errorf("%s found, but none matches the label selector", objects.Count(len(p.candidates), "object", "objects"))
+		return fmt.Errorf("%s found, but none matches the label selector", query.Count(len(p.candidates), "object", "objects"))
 	}
 	if p.pastVersion() {
 		return p.absentThen("no objects found")
 	}
 	newest, compacted := p.Revisions()
-	return objects.ErrNotStored.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s",
+	return query.ErrNotStored.Errorf("no deleted objects found in revisions %d to %d of %s; %s%s",
 		compacted, newest, p.Name, p.OlderAdvice("them"), p.Hint)
 }
 
@@ -60,5 +60,5 @@ func (p *planner) incomplete() (err error) {
 		return err
 	}
 	return errors.Join(err, fmt.Errorf("%s cannot be read; for damaged ones, try an earlier --revision (keelson log lists them)"+
-		"%s:\n%s", objects.Count(len(p.unreadable), "object", "objects"), p.keyAdvice, strings.Join(p.unreadable, "\n")))
+		"%s:\n%s", query.Count(len(p.unreadable), "object", "objects"), p.keyAdvice, strings.Join(p.unreadable, "\n")))
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -34,7 +34,7 @@ type facts struct {
 	ephemeral  []any  // of a pod: its ephemeral volumes
 }
 
-func factsOf(store *objects.Store, e *objects.Entry) *facts {
+func factsOf(store *query.Store, e *query.Entry) *facts {
 	o := e.Object
 	metadata, spec := nested.Map(o.Fields, "metadata"), nested.Map(o.Fields, "spec")
 	labels := nested.Map(metadata, "labels")

@@ -2,7 +2,7 @@ package undelete
 
 import (
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -23,7 +23,7 @@ func mayAdopt(r object.Resource) bool {
 }
 
 // disposable reports whether a controller's replacement for e is as good as e.
-func disposable(e *objects.Entry) bool {
+func disposable(e *query.Entry) bool {
 	switch e.Resource.Kind {
 	case "ServiceAccount":
 		return e.Name == "default" && !manifest.Customized(e.Object)
@@ -32,12 +32,12 @@ func disposable(e *objects.Entry) bool {
 	case "Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice":
 		return true
 	}
-	return objects.Noisy(e.Resource)
+	return query.Noisy(e.Resource)
 }
 
 // createdAtStart reports whether e is the APIService of a built-in API. Undelete still skips these,
 // because kube-apiserver deletes them itself when it stops serving a version.
-func createdAtStart(e *objects.Entry) bool {
+func createdAtStart(e *query.Entry) bool {
 	labels := nested.Map(e.Object.Fields, "metadata", "labels")
 	return e.Resource.Kind == "APIService" && labels["kube-aggregator.kubernetes.io/automanaged"] == "onstart"
 }

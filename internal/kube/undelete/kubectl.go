@@ -11,8 +11,8 @@ import (
 	"unicode"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -145,8 +145,8 @@ func (p *planner) warnFinalizers(now *facts, made object.Object) {
 func dropLastApplied(made object.Object) bool {
 	metadata := nested.Map(made.Fields, "metadata")
 	annotations := nested.Map(metadata, "annotations")
-	_, had := annotations[restore.LastApplied]
-	if delete(annotations, restore.LastApplied); len(annotations) == 0 {
+	_, had := annotations[apply.LastApplied]
+	if delete(annotations, apply.LastApplied); len(annotations) == 0 {
 		delete(metadata, "annotations")
 	}
 	return had
@@ -156,8 +156,8 @@ func dropLastApplied(made object.Object) bool {
 // refuses masked data, which is not base64.
 func blockMasked(secret object.Object) {
 	annotations := slices.Collect(maps.Values(nested.Map(secret.Fields, "metadata", "annotations")))
-	if len(nested.Map(secret.Fields, "data")) == 0 && slices.Contains(annotations, any(objects.Masked)) {
-		secret.Fields["data"] = map[string]any{"needs-show-secrets": objects.Masked}
+	if len(nested.Map(secret.Fields, "data")) == 0 && slices.Contains(annotations, any(query.Masked)) {
+		secret.Fields["data"] = map[string]any{"needs-show-secrets": query.Masked}
 	}
 }
 
@@ -168,22 +168,22 @@ type shortfalls struct {
 	applied []string // the objects that server-side apply manages
 }
 
-func (p *planner) count(sum *shortfalls, e *objects.Entry, made object.Object) {
+func (p *planner) count(sum *shortfalls, e *query.Entry, made object.Object) {
 	stored := e.Object.Fields
 	if len(ownerRefs(made)) < len(ownerRefs(e.Object)) {
 		sum.ownerless++
 	}
-	if restore.Applied(stored) {
+	if apply.Applied(stored) {
 		sum.applied = append(sum.applied, e.FullTitle())
 	}
 	switch manifest.BuiltinKind(made) {
 	case "HorizontalPodAutoscaler":
-		if restore.ScaledToZero(stored) != nil {
+		if apply.ScaledToZero(stored) != nil {
 			p.maker.Warn("had scaled its workload to zero; " +
 				"if kubectl creates it, the workload stays at zero until you scale it up, so use --apply instead")
 		}
 	case "":
-		if restore.HasStatus(stored) && made.Fields["status"] == nil {
+		if apply.HasStatus(stored) && made.Fields["status"] == nil {
 			sum.statusless++
 		}
 	case "Secret":
@@ -205,11 +205,11 @@ func (p *planner) count(sum *shortfalls, e *objects.Entry, made object.Object) {
 func (p *planner) describe(sum shortfalls) (warnings []string) {
 	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	if sum.secrets > 0 && !p.ShowSecrets {
-		warnf("the values of %s are masked; to restore them, add --show-secrets", objects.Count(sum.secrets, "Secret", "Secrets"))
+		warnf("the values of %s are masked; to restore them, add --show-secrets", query.Count(sum.secrets, "Secret", "Secrets"))
 	}
 	if sum.unrecorded > 0 {
 		warnf("%s printed without the record of the last kubectl apply, so the next apply removes no fields; "+
-			"see docs/undelete.md#restore-with-kubectl", objects.Count(sum.unrecorded, "object is", "objects are"))
+			"see docs/undelete.md#restore-with-kubectl", query.Count(sum.unrecorded, "object is", "objects are"))
 	}
 	if len(sum.applied) > 0 {
 		warnf("if kubectl creates these objects, server-side apply can no longer remove their fields; "+
@@ -218,14 +218,14 @@ func (p *planner) describe(sum shortfalls) (warnings []string) {
 	}
 	if sum.ownerless > 0 && (p.pastVersion() || !p.Server) { // see ownerExists
 		warnf("%s printed without references to owners; kubectl replace removes these links from objects that exist, "+
-			"and --apply restores them for objects that are gone, if the owners exist or are restored too", objects.Count(sum.ownerless, "object is", "objects are"))
+			"and --apply restores them for objects that are gone, if the owners exist or are restored too", query.Count(sum.ownerless, "object is", "objects are"))
 	} else if sum.ownerless > 0 {
 		warnf("%s printed without references to deleted owners; "+
-			"to restore these links, restore the objects with their owners, and use --apply instead of kubectl", objects.Count(sum.ownerless, "object is", "objects are"))
+			"to restore these links, restore the objects with their owners, and use --apply instead of kubectl", query.Count(sum.ownerless, "object is", "objects are"))
 	}
 	if sum.statusless > 0 {
 		warnf("%s printed without a status; to restore it, use --apply instead of kubectl",
-			objects.Count(sum.statusless, "custom resource is", "custom resources are"))
+			query.Count(sum.statusless, "custom resource is", "custom resources are"))
 	}
 	if sum.immutable > 0 && p.pastVersion() {
 		warnf("kubectl replace refuses Jobs and pods, whose specs are immutable; " +

@@ -6,8 +6,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -34,31 +34,31 @@ type volumes struct {
 // readVolumes reads the persistent volumes, and the claims that may still use them.
 func (p *planner) readVolumes(ctx context.Context) (*volumes, error) {
 	v := &volumes{stale: !p.InUse, byName: make(map[string]volume), liveClaims: make(map[string]bool)}
-	each := func(kind string, fn func(*objects.Entry)) error {
+	each := func(kind string, fn func(*query.Entry)) error {
 		return p.Live(ctx, past.In(p.under(kind+"/")...), 0, func(found *past.Version) error {
 			fn(p.DecodeEntry(found))
 			return nil
 		})
 	}
-	err := each("persistentvolumes", func(e *objects.Entry) {
+	err := each("persistentvolumes", func(e *query.Entry) {
 		ref := nested.Map(e.Object.Fields, "spec", "claimRef")
 		v.byName[e.Name] = volume{
-			unreadable: e.Err != nil, retained: reclaimPolicy(e.Object) == "Retain", reservation: restore.Reservation(e.Object.Fields),
+			unreadable: e.Err != nil, retained: reclaimPolicy(e.Object) == "Retain", reservation: apply.Reservation(e.Object.Fields),
 			namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name"), uid: nested.String(ref, "uid"),
-			doubt: restore.DataInDoubt(e.Object.Fields),
+			doubt: apply.DataInDoubt(e.Object.Fields),
 		}
 	})
 	if err == nil && p.InUse && len(v.byName) > 0 {
-		err = each("persistentvolumeclaims", func(e *objects.Entry) { v.liveClaims[nested.String(e.Object.Fields, "metadata", "uid")] = true })
+		err = each("persistentvolumeclaims", func(e *query.Entry) { v.liveClaims[nested.String(e.Object.Fields, "metadata", "uid")] = true })
 	}
-	if v.hidden = objects.Denied(err); v.hidden {
+	if v.hidden = query.Denied(err); v.hidden {
 		return v, nil
 	}
 	return v, err
 }
 
 // restoring records a volume whose manifest is printed. It comes back reserved for its claim.
-func (v *volumes) restoring(e *objects.Entry) {
+func (v *volumes) restoring(e *query.Entry) {
 	if _, exists := v.byName[e.Name]; !exists {
 		ref := nested.Map(e.Object.Fields, "spec", "claimRef")
 		v.byName[e.Name] = volume{namespace: nested.String(ref, "namespace"), claim: nested.String(ref, "name")}
@@ -67,10 +67,10 @@ func (v *volumes) restoring(e *objects.Entry) {
 
 // keepsVolume reports whether the manifest of a claim keeps naming its volume, and what the user
 // has to know about it. ifGone is added to the note if the volume does not exist.
-func (v *volumes) keepsVolume(name string, claim *objects.Entry, ifGone string) (keeps bool, note string) {
+func (v *volumes) keepsVolume(name string, claim *query.Entry, ifGone string) (keeps bool, note string) {
 	one, exists := v.byName[name]
 	lost := func(why string) (bool, string) {
-		keeps, outcome := restore.Fallback(claim.Object.Fields, "volume "+name+" "+why)
+		keeps, outcome := apply.Fallback(claim.Object.Fields, "volume "+name+" "+why)
 		if !exists {
 			outcome += ifGone
 		}
@@ -96,7 +96,7 @@ func (v *volumes) keepsVolume(name string, claim *objects.Entry, ifGone string) 
 		return lost("is missing or not retained" + unsure)
 	case !one.retained && exists:
 		keeps, note = lost("is not retained")
-		return keeps, note + restore.RescueAdvice
+		return keeps, note + apply.RescueAdvice
 	case !one.retained:
 		return lost("is gone")
 	}

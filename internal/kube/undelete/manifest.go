@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -17,7 +17,7 @@ import (
 const maxFormer = 5
 
 // prepare decodes a candidate and returns its manifest, which has no Fields if the object is left out or unreadable.
-func (p *planner) prepare(c *candidate) (e *objects.Entry, made object.Object) {
+func (p *planner) prepare(c *candidate) (e *query.Entry, made object.Object) {
 	e = p.decodeCandidate(c)
 	earlier := c.earlier && !p.includes(deletedEarlier)
 	rebound := p.laterBinding(c)
@@ -27,7 +27,7 @@ func (p *planner) prepare(c *candidate) (e *objects.Entry, made object.Object) {
 		e.Err = nil
 	case e.Err != nil:
 		p.unreadable = append(p.unreadable, fmt.Sprintf("%s: %s", e.FullTitle(), e.Err))
-		p.keyAdvice = cmp.Or(p.keyAdvice, objects.DecryptAdvice(e.Err))
+		p.keyAdvice = cmp.Or(p.keyAdvice, query.DecryptAdvice(e.Err))
 	case !p.Labels.Matches(e.Object):
 		p.noteUnselected(c, e)
 	case e.Resource.Name == "" && e.Object.Name() == "": // the API server's own records have no name
@@ -55,14 +55,14 @@ func (p *planner) prepare(c *candidate) (e *objects.Entry, made object.Object) {
 }
 
 // refuse makes the plan incomplete if an argument names c.
-func (p *planner) refuse(c *candidate, e *objects.Entry) {
+func (p *planner) refuse(c *candidate, e *query.Entry) {
 	if c.named {
 		p.refused = append(p.refused, e.FullTitle())
 	}
 }
 
 // manifestOf returns the manifest of a readable object, or the reason that its content gives to leave it out.
-func (p *planner) manifestOf(c *candidate, e *objects.Entry) (object.Object, Reason) {
+func (p *planner) manifestOf(c *candidate, e *query.Entry) (object.Object, Reason) {
 	if unknown := e.Object.DropUnknown(); len(unknown) > 0 {
 		p.warnf("%s comes without fields that Kubernetes %s does not have: %s", escape(e.Title()), object.Kubernetes(), strings.Join(unknown, ", "))
 	}
@@ -88,14 +88,14 @@ func (p *planner) manifestOf(c *candidate, e *objects.Entry) (object.Object, Rea
 }
 
 // decodeCandidate decodes c, and sets the error if too little of it can be restored or shown.
-func (p *planner) decodeCandidate(c *candidate) *objects.Entry {
+func (p *planner) decodeCandidate(c *candidate) *query.Entry {
 	decode := p.DecodeEntry
 	if p.Apply {
 		decode = p.Peek
 	}
 	e := decode(c.stored(c.key))
 	if e.Err == nil && p.Masks(e.Key, e.Object) && e.Object.StoredAs() != "v1 Secret" {
-		e.Object, e.Err = object.Object{}, objects.ErrHiddenSecret // damage may have moved the data into the kind
+		e.Object, e.Err = object.Object{}, query.ErrHiddenSecret // damage may have moved the data into the kind
 	}
 	if e.Err == nil && len(e.Object.Unknown) > 0 && (e.Resource.Kind == "" || slices.Contains(e.Object.Unknown, "2")) {
 		// Field 2 is the spec. The rest would be an empty shell of the object.
@@ -108,14 +108,14 @@ func (p *planner) decodeCandidate(c *candidate) *objects.Entry {
 }
 
 // checkKey returns an error if creating an object would not restore its key.
-func (p *planner) checkKey(e *objects.Entry) error {
-	if name := e.Object.Name(); e.Resource.Name != "" && name != "" && !objects.KeyNames(e.Key, e.Object.Namespace(), name) {
+func (p *planner) checkKey(e *query.Entry) error {
+	if name := e.Object.Name(); e.Resource.Name != "" && name != "" && !query.KeyNames(e.Key, e.Object.Namespace(), name) {
 		return errors.New("its key holds an object with another name or namespace")
 	}
 	scope := nested.String(p.definitions[p.definitionKey(e.Resource)].Fields, "spec", "scope")
 	namespaced := e.Resource.Kind != "" && e.Resource.Namespaced || scope == "Namespaced"
 	if namespaced && e.Namespace != "" && e.Object.Namespace() == "" { // kubectl would create it in the namespace of its context
-		return objects.ErrNoNamespace
+		return query.ErrNoNamespace
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (p *planner) warnFormer(c *candidate) {
 }
 
 // warnOfVersion warns if the version to restore may not be the one that the user expects.
-func (p *planner) warnOfVersion(c *candidate, e *objects.Entry) {
+func (p *planner) warnOfVersion(c *candidate, e *query.Entry) {
 	if caveat := cmp.Or(c.caveat, p.bindingCaveat(c)); caveat != "" {
 		p.maker.Warn(caveat)
 	}
@@ -167,7 +167,7 @@ func (p *planner) warnOfVersion(c *candidate, e *objects.Entry) {
 }
 
 // noteUnselected reports an object that the label selector leaves out, if it selects its owner or objects in it.
-func (p *planner) noteUnselected(c *candidate, e *objects.Entry) {
+func (p *planner) noteUnselected(c *candidate, e *query.Entry) {
 	if slices.ContainsFunc(p.deletedBy(c), func(uid string) bool { return p.owners[uid] != nil }) {
 		p.skip(otherLabels, e)
 	}

@@ -30,8 +30,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -42,7 +42,7 @@ var escape = printable.Line
 
 // Request says what to restore, and how.
 type Request struct {
-	Targets    objects.Targets
+	Targets    query.Targets
 	All        bool      // the targets are all objects of the store's namespace, or of the cluster
 	Revision   int64     // restore the state at this revision; 0: restore what was deleted
 	Since      time.Time // leave out objects of a type that were deleted earlier
@@ -59,8 +59,8 @@ func (r *Request) pastVersion() bool { return r.Revision != 0 }
 
 // Plan has the objects to restore, in the order in which they must be created.
 type Plan struct {
-	Manifests []Manifest        // without Request.Apply
-	Objects   []*restore.Object // with it
+	Manifests []Manifest      // without Request.Apply
+	Objects   []*apply.Object // with it
 
 	Skipped    map[Reason]map[string][]string // the titles of the objects that are left out, by kind
 	Warnings   []string
@@ -69,14 +69,14 @@ type Plan struct {
 	Truncated  bool   // a warning says that older versions are missing
 	Cluster    string // with Request.Apply, the UID of kube-system in the store, if it can be read
 
-	unreadable            []*restore.Object         // those that are not among Objects
+	unreadable            []*apply.Object           // those that are not among Objects
 	secrets               map[string]map[string]any // by title, the data that Apply must not report
 	ifCreated, ifExisting string                    // advice for after Apply
 }
 
 // planner makes one Plan.
 type planner struct {
-	*objects.Store
+	*query.Store
 	Request
 	plan  Plan
 	maker manifest.Maker
@@ -88,7 +88,7 @@ type planner struct {
 	definitions map[string]object.Object // by key
 
 	unreadable []string
-	keyAdvice  string            // the objects.DecryptAdvice for any of them
+	keyAdvice  string            // the query.DecryptAdvice for any of them
 	refused    []string          // named objects that are left out
 	replaces   []object.Resource // of the objects that this run may create, and for which a warning advises a different restore
 	lost       int               // number of deleted objects whose versions are compacted
@@ -96,7 +96,7 @@ type planner struct {
 }
 
 // New makes a plan, which stays valid after the store is closed. It fails if the request selects nothing at all.
-func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
+func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	p := &planner{
 		Store: store, Request: r, plan: Plan{Skipped: make(map[Reason]map[string][]string)},
 		index: make(map[string]history), byKey: make(map[string]*candidate),
@@ -140,11 +140,11 @@ func (p *planner) warnf(format string, args ...any) {
 func (p *planner) totals() (warnings []string) {
 	if p.lost > 0 {
 		warnings = append(warnings, fmt.Sprintf("the versions of %s are compacted; %s",
-			objects.Count(p.lost, "more deleted object", "more deleted objects"), p.OlderAdvice("them")))
+			query.Count(p.lost, "more deleted object", "more deleted objects"), p.OlderAdvice("them")))
 	}
 	if p.undated > 0 {
 		warnings = append(warnings, fmt.Sprintf("--since does not apply to %s, because the time of deletion is unknown",
-			objects.Count(p.undated, "object", "objects")))
+			query.Count(p.undated, "object", "objects")))
 	}
 	if text := p.UnknownFields("left out"); text != "" {
 		warnings = append(warnings, text)

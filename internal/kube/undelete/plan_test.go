@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -102,7 +102,7 @@ func (m *memory) Versions(_ context.Context, _ past.Selection, fn func(*past.Ver
 }
 
 // serve returns the joined histories as a running server would show them.
-func serve(t *testing.T, histories ...*memory) *objects.Store {
+func serve(t *testing.T, histories ...*memory) *query.Store {
 	t.Helper()
 	var parts []past.Part
 	for _, m := range histories {
@@ -111,10 +111,10 @@ func serve(t *testing.T, histories ...*memory) *objects.Store {
 	r, err := past.Join(t.Context(), parts, snapshot.Aside{}, func(_ *past.Part, why error) error { return why })
 	testaid.Must(t, err)
 	t.Cleanup(func() { testaid.Must(t, r.Close()) })
-	return &objects.Store{Reader: r, Options: objects.Options{Namespace: "n"}, Prefix: "/registry/", Server: true, InUse: true}
+	return &query.Store{Reader: r, Options: query.Options{Namespace: "n"}, Prefix: "/registry/", Server: true, InUse: true}
 }
 
-func plan(t *testing.T, store *objects.Store, args string, r Request) *Plan {
+func plan(t *testing.T, store *query.Store, args string, r Request) *Plan {
 	t.Helper()
 	var err error
 	r.Targets, err = store.Find(t.Context(), strings.Fields(args))
@@ -286,7 +286,7 @@ func TestPlanWithHiddenRanges(t *testing.T) {
 	t.Parallel()
 	store := serve(t, record(t, "persistentvolumeclaims/n/c spec.volumeName=v; -persistentvolumeclaims/n/c"))
 	store.Readable = []past.Range{past.Prefix("/registry/persistentvolumeclaims/n/")}
-	store.Reader = objects.Restrict(store.Reader, store.Readable, func(string) {})
+	store.Reader = query.Restrict(store.Reader, store.Readable, func(string) {})
 	p := plan(t, store, "/registry/persistentvolumeclaims/n/c", Request{})
 	if restored(p) != "c" || !bytes.Contains(p.Manifests[0].Text, []byte("volumeName: v")) || len(p.Warnings) != 1 {
 		t.Errorf("manifests %s, warnings %q", p.Manifests, p.Warnings)
@@ -319,7 +319,7 @@ func TestScans(t *testing.T) {
 		for limit := range tt.scans + 1 {
 			store := serve(t, record(t, history))
 			store.Reader = &scanCounter{Reader: store.Reader, limit: limit}
-			p, err := New(t.Context(), store, Request{Targets: objects.Targets{objects.KeyTarget("/registry/" + tt.key)}, Revision: tt.revision})
+			p, err := New(t.Context(), store, Request{Targets: query.Targets{query.KeyTarget("/registry/" + tt.key)}, Revision: tt.revision})
 			failed := err != nil || strings.Contains(strings.Join(p.Warnings, ""), io.ErrUnexpectedEOF.Error())
 			if failed != (limit < tt.scans) {
 				t.Errorf("%+v, with %d scans: failure reported: %t, %v", tt, limit, failed, err)
@@ -363,7 +363,7 @@ func TestSuggest(t *testing.T) {
 	} {
 		m := record(t, steps)
 		store := serve(t, m)
-		var versions []*objects.Entry
+		var versions []*query.Entry
 		for _, v := range m.versions {
 			versions = append(versions, store.ParseKey(&v))
 		}

@@ -7,14 +7,14 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // Routine reports whether a tombstone, read with Selection.Before, is part of a cluster's normal
 // turnover: a controller had created the object, or it was short-lived.
-func Routine(store *objects.Store, e *objects.Entry) bool {
+func Routine(store *query.Store, e *query.Entry) bool {
 	if e.Brief != nil {
 		return e.Brief.Turnover
 	}
@@ -27,9 +27,9 @@ func Routine(store *objects.Store, e *objects.Entry) bool {
 
 // Recent returns the last deletion of each selected object in revision order, except routine ones.
 // A namespace or definition stands for the objects that were deleted with it or before it.
-func Recent(ctx context.Context, store *objects.Store, s past.Selection) ([]*objects.LogLine, error) {
+func Recent(ctx context.Context, store *query.Store, s past.Selection) ([]*query.LogLine, error) {
 	s.Before, s.Pick = true, past.PickDeletions
-	lines, contents := make(map[string]*objects.LogLine), make(map[string][]string) // keys by namespace and by resource
+	lines, contents := make(map[string]*query.LogLine), make(map[string][]string) // keys by namespace and by resource
 	err := store.Versions(ctx, s, func(v *past.Version) error {
 		e := store.ParseKey(v)
 		if line := lines[e.Key]; line != nil && v.Created == v.Revision {
@@ -43,14 +43,14 @@ func Recent(ctx context.Context, store *objects.Store, s past.Selection) ([]*obj
 			for _, key := range contents[e.Name] {
 				delete(lines, key)
 			}
-			lines[e.Key].Change += " with " + objects.Count(n-len(lines), "object", "objects")
+			lines[e.Key].Change += " with " + query.Count(n-len(lines), "object", "objects")
 		}
 		if contents[e.Namespace] = append(contents[e.Namespace], e.Key); writers.IsCustom(e.Resource) {
 			contents[e.Group()] = append(contents[e.Group()], e.Key)
 		}
 		return nil
 	})
-	return slices.SortedFunc(maps.Values(lines), func(a, b *objects.LogLine) int {
+	return slices.SortedFunc(maps.Values(lines), func(a, b *query.LogLine) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Name, b.Name))
 	}), err
 }

@@ -8,8 +8,8 @@ import (
 	"path"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -91,7 +91,7 @@ func (p *planner) indexRelated(ctx context.Context) error {
 			pending, ranges, keys = append(pending, r), append(ranges, r.within...), append(keys, needed...)
 		}
 	}
-	if err := p.loadKeys(ctx, past.PickAll, objects.MergeRanges(ranges), keys...); err != nil {
+	if err := p.loadKeys(ctx, past.PickAll, query.MergeRanges(ranges), keys...); err != nil {
 		for _, r := range pending {
 			if r.unknown == "" {
 				return err

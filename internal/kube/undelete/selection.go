@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -21,7 +21,7 @@ func (p *planner) selectCandidates(ctx context.Context) error {
 		}
 		return nil
 	}
-	var others objects.Targets
+	var others query.Targets
 	for _, t := range p.Targets {
 		if within := p.contents(t); within == nil {
 			others = append(others, t)
@@ -31,7 +31,7 @@ func (p *planner) selectCandidates(ctx context.Context) error {
 	}
 	namespace, wholeNamespace := p.Prefix+"namespaces/"+p.Namespace, p.All && !p.AllNamespaces
 	if wholeNamespace && p.InUse && !p.pastVersion() { // it may have been deleted as well
-		others = append(others, objects.Target{Range: past.Prefix(p.Prefix), Match: func(key []byte) bool { return string(key) == namespace }})
+		others = append(others, query.Target{Range: past.Prefix(p.Prefix), Match: func(key []byte) bool { return string(key) == namespace }})
 	}
 	if before := len(p.candidates); len(others) > 0 {
 		if err := p.selectObjects(ctx, others); err != nil {
@@ -48,14 +48,14 @@ func (p *planner) selectCandidates(ctx context.Context) error {
 	p.noteNoDependents()
 	if wholeNamespace {
 		if e, _ := p.read(ctx, namespace, p.Revision); e != nil && deleting(e.Object) { // the user may have no right to read namespaces
-			p.noteLate(ctx, objects.Target{Range: past.Key(namespace), Label: fmt.Sprintf("namespace %q", p.Namespace)})
+			p.noteLate(ctx, query.Target{Range: past.Key(namespace), Label: fmt.Sprintf("namespace %q", p.Namespace)})
 		}
 	}
 	return nil
 }
 
 // selectObjects selects objects without their contents.
-func (p *planner) selectObjects(ctx context.Context, what objects.Targets) (err error) {
+func (p *planner) selectObjects(ctx context.Context, what query.Targets) (err error) {
 	for _, c := range p.candidates { // the user has asked for it, besides its namespace
 		c.earlier = c.earlier && !what.Match([]byte(c.key))
 	}
@@ -83,7 +83,7 @@ func (p *planner) selectObjects(ctx context.Context, what objects.Targets) (err 
 }
 
 // explainMissing says why a named object cannot be restored.
-func (p *planner) explainMissing(ctx context.Context, t objects.Target) error {
+func (p *planner) explainMissing(ctx context.Context, t query.Target) error {
 	switch now, err := p.read(ctx, t.From, 0); {
 	case err != nil:
 		return err
@@ -97,12 +97,12 @@ func (p *planner) explainMissing(ctx context.Context, t objects.Target) error {
 }
 
 // selectFromBackup selects the objects at the end of a backup, and deleted ones for the targets that have none there.
-func (p *planner) selectFromBackup(ctx context.Context, what objects.Targets) error {
+func (p *planner) selectFromBackup(ctx context.Context, what query.Targets) error {
 	found, err := p.addState(ctx, what, 0)
 	if err == nil && len(found) > 0 {
-		err = p.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), objects.Target.Single))
+		err = p.noteDeleted(ctx, slices.DeleteFunc(slices.Clone(what), query.Target.Single))
 	}
-	var gone objects.Targets
+	var gone query.Targets
 	for _, t := range what {
 		if !slices.ContainsFunc(found, func(c *candidate) bool { return t.Matches([]byte(c.key)) }) {
 			gone = append(gone, t)
@@ -117,13 +117,13 @@ func (p *planner) selectFromBackup(ctx context.Context, what objects.Targets) er
 }
 
 // selectDeleted selects the object that each key has lost last.
-func (p *planner) selectDeleted(ctx context.Context, what objects.Targets) error {
+func (p *planner) selectDeleted(ctx context.Context, what query.Targets) error {
 	keys, err := p.loadDeleted(ctx, what.Selection())
 	if err != nil {
 		return err
 	}
 	newest, oldest := p.Revisions()
-	byType := slices.ContainsFunc(what, func(t objects.Target) bool { return !t.Single() })
+	byType := slices.ContainsFunc(what, func(t query.Target) bool { return !t.Single() })
 	for _, key := range keys {
 		c, lost := p.lastDeleted(key, newest)
 		if lost {
@@ -159,7 +159,7 @@ func (p *planner) markTerminating(ctx context.Context, s past.Selection) error {
 		if c := p.byKey[string(v.Key)]; c != nil && c.exists() {
 			c.successor = p.presenceOf(v)
 		} else if e := p.ParseKey(v); c == nil && p.InUse && isStorage(e.Resource) && p.presenceOf(v) == terminating {
-			note := e.FullTitle() + " is still being deleted" + restore.RetainAdvice
+			note := e.FullTitle() + " is still being deleted" + apply.RetainAdvice
 			p.warnf("%s", note)
 			p.Hint += "\n" + note // warnings are not printed if nothing is found
 		}
@@ -169,15 +169,15 @@ func (p *planner) markTerminating(ctx context.Context, s past.Selection) error {
 
 // noteDeleted tells how many objects were deleted before the end of a backup that has others of
 // their types, which were printed.
-func (p *planner) noteDeleted(ctx context.Context, types objects.Targets) error {
+func (p *planner) noteDeleted(ctx context.Context, types query.Targets) error {
 	if len(types) == 0 {
 		return nil
 	}
 	gone, err := p.deletedKeys(ctx, types.Selection())
-	maps.DeleteFunc(gone, func(key string, still bool) bool { return !still || objects.Noisy(p.parse(key).Resource) })
+	maps.DeleteFunc(gone, func(key string, still bool) bool { return !still || query.Noisy(p.parse(key).Resource) })
 	if len(gone) > 0 {
 		p.warnf("%s deleted before the end of %s; to print them, name each (keelson log lists them)",
-			objects.Count(len(gone), "more object of these types was", "more objects of these types were"), p.Name)
+			query.Count(len(gone), "more object of these types was", "more objects of these types were"), p.Name)
 	}
 	return err
 }
@@ -204,7 +204,7 @@ func (p *planner) noteNoDependents() {
 }
 
 // noteReplaced warns if a named object that a backup ends with has replaced a deleted one.
-func (p *planner) noteReplaced(ctx context.Context, t objects.Target) error {
+func (p *planner) noteReplaced(ctx context.Context, t query.Target) error {
 	err := p.loadKeys(ctx, past.PickOutline, []past.Range{t.Range}, t.From)
 	h := p.index[t.From]
 	if old := h[:max(len(h)-1, 0)].writes(); len(old) > 0 {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
@@ -60,12 +60,12 @@ func (p *Plan) Earlier() int {
 func (p *Plan) Explain(r Reason) string {
 	storage := len(p.Skipped[r]["PersistentVolumeClaim"]) + len(p.Skipped[r]["PersistentVolume"])
 	if storage > 0 && (r == notGoneYet || r == stillDeleting) {
-		return string(r) + restore.RetainAdvice
+		return string(r) + apply.RetainAdvice
 	}
 	return string(r)
 }
 
-func (p *planner) skip(reason Reason, e *objects.Entry) {
+func (p *planner) skip(reason Reason, e *query.Entry) {
 	if p.plan.Skipped[reason] == nil {
 		p.plan.Skipped[reason] = make(map[string][]string)
 	}
@@ -75,7 +75,7 @@ func (p *planner) skip(reason Reason, e *objects.Entry) {
 
 // leaveOut reports whether a readable object is left out, and records why. left is the reason
 // that its content gives, if any.
-func (p *planner) leaveOut(c *candidate, e *objects.Entry, left Reason, earlier bool) bool {
+func (p *planner) leaveOut(c *candidate, e *query.Entry, left Reason, earlier bool) bool {
 	switch {
 	case left != "" && earlier && (c.owner != "" || left != manifest.Ended): // routine turnover, such as the pods of a rollout
 	case left != "" && earlier: // restoring it takes both reasons
@@ -111,7 +111,7 @@ func (p *planner) leaveOut(c *candidate, e *objects.Entry, left Reason, earlier 
 
 // comesWithJob reports whether e is a pod of a Job among the candidates. A restored Job selects
 // pods by its new UID, so it would disown this one and start another.
-func (p *planner) comesWithJob(e *objects.Entry) bool {
+func (p *planner) comesWithJob(e *query.Entry) bool {
 	return e.Resource.Kind == "Pod" && slices.ContainsFunc(nested.List(e.Object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
 		job := p.byKey[p.Prefix+"jobs/"+e.Namespace+"/"+nested.String(ref, "name")]
 		return job != nil && job.uid == nested.String(ref, "uid") && nested.Get[bool](ref, "controller")

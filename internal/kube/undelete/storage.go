@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -66,7 +66,7 @@ func (p *planner) bindingCaveat(c *candidate) string {
 
 // checkVolumeRollback refuses to replace a volume with its version of a revision if that would take
 // the reclaim policy Retain away, unbind the volume, or offer its data to other claims.
-func checkVolumeRollback(then, now *objects.Entry, revision int64) error {
+func checkVolumeRollback(then, now *query.Entry, revision int64) error {
 	const view = "; view the version with keelson get --revision=%[2]d"
 	switch policy, uid := reclaimPolicy(then.Object), claimUID(now.Object); {
 	case manifest.BuiltinKind(then.Object) != "PersistentVolume":
@@ -83,9 +83,9 @@ func checkVolumeRollback(then, now *objects.Entry, revision int64) error {
 // retainAdvice continues the advice to wait for the deletion of an object, if that can erase a volume.
 func retainAdvice(r object.Resource) string {
 	if hasContents(r) { // a definition takes its resources along, as a namespace does
-		return restore.RetainAdviceFor("Namespace")
+		return apply.RetainAdviceFor("Namespace")
 	}
-	return restore.RetainAdviceFor(r.Kind)
+	return apply.RetainAdviceFor(r.Kind)
 }
 
 // findMissingClaims records the claims of StatefulSets that are restored without their namespace.
@@ -106,7 +106,7 @@ func (p *planner) findMissingClaims(ctx context.Context) {
 	}
 	setOf := func(key string) *candidate { return sets[strings.TrimRight(key, "0123456789")] }
 	omitted := func(key []byte) bool { return setOf(string(key)) != nil && p.byKey[string(key)] == nil }
-	if err := p.load(ctx, past.PickOutline, []past.Range{past.Prefix(claims)}, omitted); err != nil && !objects.Denied(err) {
+	if err := p.load(ctx, past.PickOutline, []past.Range{past.Prefix(claims)}, omitted); err != nil && !query.Denied(err) {
 		p.warnUnknown(storageUnknown, err)
 	}
 	for _, key := range p.indexed(omitted) {

@@ -8,14 +8,14 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // Suggest returns the request, without its target, that restores one of a key's versions. It returns nil if the
 // version is current, or if New or kubectl replace would refuse it. Unlike New, it reads nothing from the store.
-func Suggest(store *objects.Store, versions []*objects.Entry, shown int) *Request {
+func Suggest(store *query.Store, versions []*query.Entry, shown int) *Request {
 	e, last, content := versions[shown], len(versions)-1, shown
 	if e.Deleted {
 		content--
@@ -23,8 +23,8 @@ func Suggest(store *objects.Store, versions []*objects.Entry, shown int) *Reques
 	if e.Resource.Name == "" || content < 0 || content == last && store.InUse {
 		return nil
 	}
-	terminates := func(e *objects.Entry) bool { return deleting(store.Peek(&e.Version).Object) }
-	deletes := func(e *objects.Entry) bool { return e.Deleted || terminates(e) }
+	terminates := func(e *query.Entry) bool { return deleting(store.Peek(&e.Version).Object) }
+	deletes := func(e *query.Entry) bool { return e.Deleted || terminates(e) }
 	before := func(i int) int64 { return cmp.Or(versions[i].Unseen, versions[i].Revision-1) }
 	emptied := hasContents(e.Resource) && deletes(e)
 	r := &Request{Apply: versions[last].Deleted || !store.InUse || emptied}
@@ -51,13 +51,13 @@ func Suggest(store *objects.Store, versions []*objects.Entry, shown int) *Reques
 
 // restorable reports whether New accepts the first of an object's versions, given the later
 // ones. With replace, kubectl replace must accept it as well.
-func restorable(store *objects.Store, versions []*objects.Entry, replace bool) bool {
+func restorable(store *query.Store, versions []*query.Entry, replace bool) bool {
 	then, now := store.Peek(&versions[0].Version), store.Peek(&versions[len(versions)-1].Version)
 	if then.Object.Fields == nil || damaged(store, then) {
 		return false
 	}
 	_, left := new(manifest.Maker).Make(then.Object)
-	rebinds := func(later *objects.Entry) bool {
+	rebinds := func(later *query.Entry) bool {
 		return factsOf(store, store.Peek(&later.Version)).rebinds(factsOf(store, then))
 	}
 	switch kind := manifest.BuiltinKind(then.Object); {
@@ -101,7 +101,7 @@ func changesImmutable(then, now object.Object) bool {
 
 // damaged reports whether a version of an object is known to be damaged, and not just encrypted or
 // in an unknown format.
-func damaged(o *objects.Store, e *objects.Entry) bool {
+func damaged(o *query.Store, e *query.Entry) bool {
 	decoded, err := o.DecodeUnmasked(e.Key, e.Value, e.Revision)
 	switch {
 	case errors.Is(err, object.ErrEncrypted), errors.Is(err, object.ErrUnsupported):
@@ -110,12 +110,12 @@ func damaged(o *objects.Store, e *objects.Entry) bool {
 		return true
 	}
 	return decoded.CheckTypes() != nil || e.Resource.Kind != "" && (decoded.Kind() != e.Resource.Kind || decoded.Namespace() != e.Namespace) ||
-		!objects.KeyNames(e.Key, decoded.Namespace(), decoded.Name())
+		!query.KeyNames(e.Key, decoded.Namespace(), decoded.Name())
 }
 
 // LastIntact returns shown, unless it is the deletion of a damaged key: then the last version
 // before the damage. It does not go back for a namespace or CRD, whose old contents would return too.
-func LastIntact(o *objects.Store, versions []*objects.Entry, shown int) int {
+func LastIntact(o *query.Store, versions []*query.Entry, shown int) int {
 	if !versions[shown].Deleted || shown == 0 || hasContents(versions[shown].Resource) || !damaged(o, versions[shown-1]) {
 		return shown
 	}

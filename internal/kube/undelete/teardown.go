@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
@@ -18,7 +18,7 @@ var teardownFields = []string{
 
 // mergeFinal gives e the later changes that protect data, and warns of the others. Those may be
 // part of the teardown, such as scaling to zero or releasing a volume. A chosen revision is restored exactly.
-func (p *planner) mergeFinal(c *candidate, e *objects.Entry) {
+func (p *planner) mergeFinal(c *candidate, e *query.Entry) {
 	last := p.index[c.key].of(c).final
 	foreign := !strings.HasPrefix(c.key, p.Prefix) && !p.OpenShift("").Match([]byte(c.key))
 	if p.pastVersion() || foreign || last == nil || last.revision <= c.revision {

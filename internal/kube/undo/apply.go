@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
@@ -20,7 +20,7 @@ var ErrStopped = errors.New("the remaining steps were not taken, because the API
 // check does not stop it. The texts of its reports are safe to print. The error says why it stopped early.
 //
 //	steps that open gates ─▶ check the postponed steps, and wait for the gates ─▶ all other steps
-func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report func(restore.Outcome)) (int, error) {
+func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report func(apply.Outcome)) (int, error) {
 	failed, done, w := make(map[string]bool), make(map[*decide.Step]bool), &waiter{plan: p, since: make(map[*decide.Gate]time.Time)}
 	for _, problem := range p.Problems {
 		if !slices.ContainsFunc(p.Steps, func(s *decide.Step) bool { return s.Title == problem.Title }) {
@@ -36,8 +36,8 @@ func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report
 	}
 	first := &pass{Plan: p, client: c, onlyFirst: true, waiter: w, report: func(o outcome) {
 		// A step that fails is tried again with the others, since it may need one of them.
-		done[o.step] = o.Result != restore.Failed
-		if done[o.step] || restore.Fatal(ctx, o.Err) {
+		done[o.step] = o.Result != apply.Failed
+		if done[o.step] || apply.Fatal(ctx, o.Err) {
 			count(o)
 		}
 	}}
@@ -48,7 +48,7 @@ func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report
 		check := &pass{Plan: p, client: c, dryRun: true, done: done, waiter: w}
 		err := check.run(ctx)
 		for _, o := range check.outcomes {
-			if o.Result == restore.Failed {
+			if o.Result == apply.Failed {
 				count(o)
 				err = cmp.Or(err, ErrStopped)
 			}

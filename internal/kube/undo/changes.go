@@ -9,18 +9,18 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // observer reads what package decide needs to know.
 type observer struct {
-	*objects.Store
+	*query.Store
 	Request
 	cluster decide.Cluster
 
@@ -30,7 +30,7 @@ type observer struct {
 	around    map[string]differences    // all differences by namespace; "" is the cluster
 }
 
-func observe(ctx context.Context, store *objects.Store, r Request) (*observer, error) {
+func observe(ctx context.Context, store *query.Store, r Request) (*observer, error) {
 	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
 	for _, stage := range []func(context.Context) error{
 		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions,
@@ -57,7 +57,7 @@ func (o *observer) readOperation(ctx context.Context) (err error) {
 
 // difference is a key that was written since the requested revision.
 type difference struct {
-	*objects.Entry                // only the key
+	*query.Entry                  // only the key
 	earlier, latest *past.Version // nil if there is no object
 }
 
@@ -76,7 +76,7 @@ func (o *observer) stateOf(v *past.Version) decide.State {
 		return decide.State{}
 	}
 	e := o.Peek(v)
-	if slices.ContainsFunc(e.Object.Unknown, func(path string) bool { return !objects.InStatus(path) }) {
+	if slices.ContainsFunc(e.Object.Unknown, func(path string) bool { return !query.InStatus(path) }) {
 		e.Err = cmp.Or(e.Err, errNewer)
 	}
 	return decide.State{Version: v, Fields: e.Object.Fields, Err: e.Err}
@@ -108,19 +108,19 @@ func (o *observer) selects(matches func(*decide.Change) bool) bool {
 }
 
 // where selects the objects whose keys match, except those of which every version is routine.
-func (o *observer) where(matches func(*objects.Entry) bool) past.Selection {
+func (o *observer) where(matches func(*query.Entry) bool) past.Selection {
 	return past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Match: func(key []byte) bool {
 		e := o.ParseKey(&past.Version{Key: key})
 		return undoable(e) && matches(e)
 	}}
 }
 
-func undoable(e *objects.Entry) bool {
+func undoable(e *query.Entry) bool {
 	return e.Resource.Name != "" && !writers.IsTurnover(e.Resource, nil)
 }
 
 // inside reports whether an object is a namespace or in it. "" is the cluster.
-func inside(e *objects.Entry, namespace string) bool {
+func inside(e *query.Entry, namespace string) bool {
 	return namespace == "" || e.Namespace == namespace || e.Resource.Kind == "Namespace" && e.Name == namespace
 }
 
@@ -135,7 +135,7 @@ func (o *observer) scope(namespace string) string {
 // changesIn is compare for a namespace, or with "", for the cluster.
 func (o *observer) changesIn(ctx context.Context, namespace string) (_ differences, err error) {
 	if namespace = o.scope(namespace); o.around[namespace] == nil {
-		o.around[namespace], err = o.compare(ctx, o.where(func(e *objects.Entry) bool { return inside(e, namespace) }))
+		o.around[namespace], err = o.compare(ctx, o.where(func(e *query.Entry) bool { return inside(e, namespace) }))
 	}
 	return o.around[namespace], err
 }
@@ -174,7 +174,7 @@ func (o *observer) readSelected(ctx context.Context) (err error) {
 	var all differences
 	switch {
 	case o.operation != nil:
-		all, err = o.compare(ctx, o.where(func(e *objects.Entry) bool { return o.operation.Wrote(e.Key) }))
+		all, err = o.compare(ctx, o.where(func(e *query.Entry) bool { return o.operation.Wrote(e.Key) }))
 	case len(o.Targets) == 0:
 		all, err = o.changesIn(ctx, o.Namespace)
 	default:
@@ -198,7 +198,7 @@ func (o *observer) readSelected(ctx context.Context) (err error) {
 func (o *observer) checkNames(ctx context.Context, changed differences) error {
 	named := o.Targets
 	if len(named) == 0 && len(changed) == 0 && !o.AllNamespaces {
-		named = objects.Targets{{Range: past.Key(o.Prefix + "namespaces/" + o.Namespace), Label: fmt.Sprintf("namespace %q", o.Namespace)}}
+		named = query.Targets{{Range: past.Key(o.Prefix + "namespaces/" + o.Namespace), Label: fmt.Sprintf("namespace %q", o.Namespace)}}
 	}
 	for _, t := range named {
 		if !t.Single() || changed[t.From] != nil {
@@ -262,7 +262,7 @@ func (o *observer) readNearby(ctx context.Context) error {
 		kinds = decide.InstalledKinds
 	}
 	if kinds != nil {
-		all, err := o.compare(ctx, o.where(func(e *objects.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) }))
+		all, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) }))
 		if err != nil {
 			return err
 		}

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/restore"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
@@ -47,10 +47,10 @@ func (p *Plan) Check(ctx context.Context, c *client.Client) error {
 // record adds an outcome of the dry run to the plan. If gate is not nil, it explains a failure.
 func (p *Plan) record(o outcome, gate *decide.Gate) {
 	switch {
-	case o.Result == restore.Failed && gate != nil:
+	case o.Result == apply.Failed && gate != nil:
 		p.postponed = true
 		o.step.Notes = append(o.step.Notes, "is checked when "+gate.Title+" has been taken back")
-	case o.Result == restore.Failed:
+	case o.Result == apply.Failed:
 		p.AdviseOn(o.Err)
 		if !slices.ContainsFunc(p.Problems, func(known decide.Problem) bool { return known.Title == o.Title }) {
 			p.Problems = append(p.Problems, decide.Problem{Object: &o.step.Object, Text: o.explain(o.Err.Error())})
@@ -58,7 +58,7 @@ func (p *Plan) record(o outcome, gate *decide.Gate) {
 	case o.kept != "":
 		p.AdviseOn(o.Err)
 		p.Left = append(p.Left, decide.Remark{Object: &o.step.Object, Reason: decide.Refused, Text: "keeps " + o.kept + ": " + o.explain(o.Err.Error()), Cause: o.step.Cause})
-	case o.Result == restore.Noted:
+	case o.Result == apply.Noted:
 		o.step.Notes = append(o.step.Notes, o.Text)
 	}
 }
@@ -101,7 +101,7 @@ func (p *Plan) checkCluster(ctx context.Context, c *client.Client) error {
 
 // checkRewrites asks the API server, which can decrypt them, whether anybody has changed the unreadable objects.
 func (p *Plan) checkRewrites(ctx context.Context, c *client.Client) {
-	api := restore.NewAPI(c, decide.FieldManager, true)
+	api := apply.NewAPI(c, decide.FieldManager, true)
 	p.Problems = slices.DeleteFunc(p.Problems, func(problem decide.Problem) bool {
 		if !problem.Rewritten {
 			return false

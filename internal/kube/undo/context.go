@@ -5,10 +5,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -48,7 +48,7 @@ func (o *observer) readLive(ctx context.Context) error {
 		releases[helm.ReleaseOf(c.Newest())] = true
 	}
 	delete(releases, helm.Release{})
-	return o.each(ctx, o.where(func(e *objects.Entry) bool {
+	return o.each(ctx, o.where(func(e *query.Entry) bool {
 		record := helm.RecordOf(e.Namespace, e.Name)
 		return wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
 	}), 0, o.addLive)
@@ -59,7 +59,7 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	if !o.selects(func(c *decide.Change) bool { return c.MayStartProgram() || c.Now.Terminating() }) {
 		return nil
 	}
-	candidates := o.where(func(e *objects.Entry) bool {
+	candidates := o.where(func(e *query.Entry) bool {
 		c := o.changes[e.Key]
 		return writers.IsCustom(e.Resource) || c != nil && c.Now.Terminating()
 	})
@@ -76,7 +76,7 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	if err != nil || len(o.cluster.Waiting) == 0 {
 		return err
 	}
-	rights := o.where(func(e *objects.Entry) bool { return e.Resource.Group == "rbac.authorization.k8s.io" })
+	rights := o.where(func(e *query.Entry) bool { return e.Resource.Group == "rbac.authorization.k8s.io" })
 	add := func(live *decide.Live) { o.cluster.Rights = append(o.cluster.Rights, live) }
 	if err := o.each(ctx, rights, o.Revision, add); err != nil {
 		return err
@@ -103,5 +103,5 @@ func (o *observer) readGraph(ctx context.Context) error {
 	if len(namespaces) == 0 {
 		return nil
 	}
-	return o.each(ctx, o.where(func(e *objects.Entry) bool { return namespaces[""] || namespaces[e.Namespace] }), 0, o.cluster.Graph.Add)
+	return o.each(ctx, o.where(func(e *query.Entry) bool { return namespaces[""] || namespaces[e.Namespace] }), 0, o.cluster.Graph.Add)
 }

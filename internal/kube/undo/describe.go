@@ -7,7 +7,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -50,11 +50,11 @@ func describe(fields []change.Field) (lines []DiffLine) {
 	for _, f := range fields {
 		before, after := nested.String(f.Before), nested.String(f.After)
 		switch {
-		case f.Path == objects.LastAppliedPath && len(fields) > 1:
+		case f.Path == query.LastAppliedPath && len(fields) > 1:
 		case strings.Contains(before, "\n") && strings.Contains(after, "\n"):
 			lines = append(append(lines, DiffLine{Label: f.Path + ":"}), changedLines(before, after)...)
 		default:
-			before, after = objects.Excerpts(decide.ValueText(f.Before), decide.ValueText(f.After), maxValue)
+			before, after = query.Excerpts(decide.ValueText(f.Before), decide.ValueText(f.After), maxValue)
 			lines = append(lines, DiffLine{f.Path + ": ", before, after})
 		}
 	}
@@ -70,7 +70,7 @@ func describe(fields []change.Field) (lines []DiffLine) {
 func changedLines(before, after string) (lines []DiffLine) {
 	_, hunks, _ := strings.Cut(string(diff.Diff("a", []byte(before), "b", []byte(after))), "\n@@")
 	for line := range strings.SplitSeq(hunks, "\n") {
-		switch line = objects.Shorten(line, 2*maxValue); {
+		switch line = query.Shorten(line, 2*maxValue); {
 		case strings.HasPrefix(line, "-"):
 			lines = append(lines, DiffLine{Label: "  ", Removed: line})
 		case strings.HasPrefix(line, "+"):

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -57,9 +57,9 @@ func (o *observer) readEdits(ctx context.Context) error {
 	return err
 }
 
-func (o *observer) addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
+func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLine) {
 	e := decide.Edit{
-		Event: line.Event(), By: line.By, Revision: v.Revision, Time: objects.ParseTime(line.Time), Text: line.Describe(3),
+		Event: line.Event(), By: line.By, Revision: v.Revision, Time: query.ParseTime(line.Time), Text: line.Describe(3),
 		Gap: v.Thinned > 0 || v.Unseen != 0, User: line.User, InOperation: o.operation != nil && o.operation.Has(v.Revision),
 	}
 	if len(v.Value) > 0 {
@@ -134,7 +134,7 @@ func (o *observer) readTime(ctx context.Context) error {
 	s := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true, Revisions: []int64{o.Revision}}
 	return o.Versions(ctx, s, func(v *past.Version) error {
 		if v.Revision == o.Revision {
-			o.Time = cmp.Or(objects.ParseTime(o.LineOf(o.ParseKey(v)).Time), o.Time)
+			o.Time = cmp.Or(query.ParseTime(o.LineOf(o.ParseKey(v)).Time), o.Time)
 		}
 		return nil
 	})

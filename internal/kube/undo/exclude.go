@@ -7,19 +7,19 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // exclusion is a word of Request.Exclude. It excludes all that it can mean.
 type exclusion struct {
 	word    string
-	targets objects.Targets // if it is a type, or TYPE/NAME
+	targets query.Targets // if it is a type, or TYPE/NAME
 }
 
-func (x exclusion) matches(e *objects.Entry) bool {
+func (x exclusion) matches(e *query.Entry) bool {
 	return x.word == e.Name || x.targets.Match([]byte(e.Key))
 }
 
@@ -28,7 +28,7 @@ func (o *observer) resolveExclusions(ctx context.Context) error {
 	anywhere.AllNamespaces = true
 	for _, word := range o.Exclude {
 		targets, err := anywhere.Find(ctx, []string{word})
-		if err != nil && !errors.Is(err, objects.ErrArgument) {
+		if err != nil && !errors.Is(err, query.ErrArgument) {
 			return err
 		}
 		o.excluded = append(o.excluded, exclusion{word, targets})
@@ -37,8 +37,8 @@ func (o *observer) resolveExclusions(ctx context.Context) error {
 }
 
 // excludes reports whether the user has excluded an object, or its namespace by name.
-func (o *observer) excludes(e *objects.Entry) bool {
-	namespace := &objects.Entry{Key: o.Prefix + "namespaces/" + e.Namespace, Name: e.Namespace}
+func (o *observer) excludes(e *query.Entry) bool {
+	namespace := &query.Entry{Key: o.Prefix + "namespaces/" + e.Namespace, Name: e.Namespace}
 	return slices.ContainsFunc(o.excluded, func(x exclusion) bool {
 		// An object often has the name of its namespace, and nobody excludes the only one that they have selected.
 		return x.matches(e) || (x.targets.Single() || x.word == e.Namespace && o.AllNamespaces) && x.matches(namespace)
@@ -53,7 +53,7 @@ func (o *observer) checkExclusions(ctx context.Context) error {
 			return err
 		}
 		if !known {
-			return objects.ErrArgument.Errorf("cannot exclude %q: no type, object or writer has that name", x.word)
+			return query.ErrArgument.Errorf("cannot exclude %q: no type, object or writer has that name", x.word)
 		}
 	}
 	return nil

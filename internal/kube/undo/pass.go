@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -23,7 +23,7 @@ type pass struct {
 	waiter    *waiter               // nil before any gate has been opened
 	report    func(outcome)         // may be nil
 
-	api, trial *restore.API // trial is always a dry run
+	api, trial *apply.API // trial is always a dry run
 
 	outcomes  []outcome
 	completed []*decide.Step // an earlier run had recreated their objects only in part
@@ -32,7 +32,7 @@ type pass struct {
 
 // outcome says what has happened to a step.
 type outcome struct {
-	restore.Outcome
+	apply.Outcome
 	step *decide.Step
 	kept string // the fields that cannot go back; Err says why
 }
@@ -41,7 +41,7 @@ type outcome struct {
 func (o outcome) explain(text string) string {
 	if o.step.Is("Secret") {
 		for _, version := range []map[string]any{o.step.Then.Fields, o.step.Now.Fields, o.step.Target} {
-			text = objects.MaskQuoted(text, nested.Map(version, "data"))
+			text = query.MaskQuoted(text, nested.Map(version, "data"))
 		}
 	}
 	return printable.Line(text)
@@ -55,7 +55,7 @@ func (r *pass) add(o outcome) {
 }
 
 func (r *pass) run(ctx context.Context) error {
-	r.api, r.trial = restore.NewAPI(r.client, decide.FieldManager, r.dryRun), restore.NewAPI(r.client, decide.FieldManager, true)
+	r.api, r.trial = apply.NewAPI(r.client, decide.FieldManager, r.dryRun), apply.NewAPI(r.client, decide.FieldManager, true)
 	if r.waiter != nil {
 		r.api.Await = func(err error) bool { return r.waiter.await(ctx, err, !r.onlyFirst) }
 	}
@@ -74,17 +74,17 @@ func (r *pass) each(ctx context.Context, due func(decide.Phase) bool) error {
 		if !due(s.Phase()) || r.done[s] || r.onlyFirst && !s.First {
 			continue
 		}
-		o, take := outcome{Outcome: restore.Outcome{Title: s.Title}, step: s}, r.revert
+		o, take := outcome{Outcome: apply.Outcome{Title: s.Title}, step: s}, r.revert
 		if s.Action == decide.Delete {
 			take = r.delete
 		}
 		err := take(ctx, &o)
 		if err != nil {
-			o.Outcome = restore.Failure(s.Title, err)
+			o.Outcome = apply.Failure(s.Title, err)
 		}
 		o.Text = o.explain(o.Text)
 		r.add(o)
-		if err != nil && restore.Fatal(ctx, err) {
+		if err != nil && apply.Fatal(ctx, err) {
 			return err
 		}
 	}
@@ -99,25 +99,25 @@ func (r *pass) recreate(ctx context.Context) error {
 		return nil
 	}
 	plan := r.deleted.Subset(func(title string) bool { return !r.onlyFirst || r.returning[title] == nil || r.returning[title].First })
-	report := func(o restore.Outcome) {
+	report := func(o apply.Outcome) {
 		s := r.returning[o.Title]
 		switch {
 		case s == nil: // it is unreadable, and already a problem
-		case o.Result != restore.Failed && s.Action == decide.Complete && !slices.Contains(r.Steps, s):
-		case o.Result != restore.Exists:
+		case o.Result != apply.Failed && s.Action == decide.Complete && !slices.Contains(r.Steps, s):
+		case o.Result != apply.Exists:
 			r.add(outcome{Outcome: o, step: s})
 		case s.Action == decide.Recreate && !r.done[s]:
-			r.add(outcome{Outcome: restore.Failure(o.Title, errCreated), step: s})
+			r.add(outcome{Outcome: apply.Failure(o.Title, errCreated), step: s})
 		}
 	}
-	_, err := plan.Apply(ctx, r.client, restore.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
+	_, err := plan.Apply(ctx, r.client, apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
 	for _, o := range plan.Objects {
 		s := r.returning[o.Title]
 		if o.Written && s != nil && s.Action == decide.Complete {
 			r.completed = append(r.completed, s)
 		}
 		for _, text := range o.Warnings {
-			report(restore.Outcome{Title: o.Title, Result: restore.Noted, Text: outcome{step: s}.explain("the API server says: " + text)})
+			report(apply.Outcome{Title: o.Title, Result: apply.Noted, Text: outcome{step: s}.explain("the API server says: " + text)})
 		}
 	}
 	return err

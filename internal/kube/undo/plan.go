@@ -30,19 +30,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // Request says what to take back.
 type Request struct {
-	Targets  objects.Targets // empty: the store's namespace with its Helm releases, or all namespaces
+	Targets  query.Targets // empty: the store's namespace with its Helm releases, or all namespaces
 	Revision int64
 	Time     time.Time     // by which the user has selected that revision, or zero
 	By       writers.Names // empty: all
@@ -62,7 +62,7 @@ type Plan struct {
 
 	Operation *operations.Operation // nil unless one was requested
 
-	masker     *objects.Store          // without a reader
+	masker     *query.Store            // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
 	returning  map[string]*decide.Step // the objects of deleted, by title
 	namespaces []*decide.Live          // they identify the cluster
@@ -73,14 +73,14 @@ type Plan struct {
 }
 
 // New makes a plan, which stays valid after the store is closed. The store must have the cluster's current state.
-func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
+func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	o, err := observe(ctx, store, r)
 	if err != nil {
 		return nil, err
 	}
 	r = o.Request
 	p := &Plan{
-		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &objects.Store{Options: store.Options, Prefix: store.Prefix},
+		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &query.Store{Options: store.Options, Prefix: store.Prefix},
 		served: make(map[*decide.Step]map[string]any),
 	}
 	p.Newest, _ = store.Revisions()
@@ -99,7 +99,7 @@ func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
 }
 
 // planRecreation lets package undelete order the deleted objects, and drop those that Kubernetes creates.
-func (p *Plan) planRecreation(ctx context.Context, store objects.Store, r Request) (err error) {
+func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request) (err error) {
 	request := undelete.Request{Revision: r.Revision, Apply: true}
 	if slices.Contains(r.Include, decide.Jobs) {
 		request.Include = []string{undelete.Reason(manifest.Ended).Override()}

@@ -10,11 +10,11 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -77,7 +77,7 @@ func (r *pass) convert(ctx context.Context, s *decide.Step, current map[string]a
 // write reverts as much of an object as the API server accepts, and returns the stored result.
 func (r *pass) write(ctx context.Context, o *outcome, path string, current map[string]any) (map[string]any, error) {
 	s := o.step
-	*o = outcome{Outcome: restore.Outcome{Title: s.Title, Text: "reverted"}, step: s}
+	*o = outcome{Outcome: apply.Outcome{Title: s.Title, Text: "reverted"}, step: s}
 	r.served[s], s.Target = current, s.Reverted(current)
 	if same := decide.Same(s.Target, current); same && !r.dryRun {
 		return current, nil
@@ -110,7 +110,7 @@ func (r *pass) write(ctx context.Context, o *outcome, path string, current map[s
 }
 
 func (o *outcome) note(more string) {
-	o.Result = restore.Noted
+	o.Result = apply.Noted
 	o.Text += more
 }
 
@@ -134,18 +134,18 @@ func (r *pass) acceptedPart(ctx context.Context, s *decide.Step, path string, cu
 	if accepted(current) {
 		part = decide.Keep(s.Target, current, decide.Narrow(current, s.Target, accepted))
 	}
-	if changed := decide.ChangedPaths(current, part); !conflict && (changed == "" || changed == objects.LastAppliedPath) {
+	if changed := decide.ChangedPaths(current, part); !conflict && (changed == "" || changed == query.LastAppliedPath) {
 		return nil
 	}
 	return part // after a conflict, its write has one too, and everything is repeated
 }
 
 // put writes an object, whose UID and resource version are preconditions.
-func put(ctx context.Context, api *restore.API, path string, target map[string]any) (map[string]any, error) {
+func put(ctx context.Context, api *apply.API, path string, target map[string]any) (map[string]any, error) {
 	target = nested.Clone(target)
 	entries := slices.DeleteFunc(writers.Entries(target), func(entry any) bool { return nested.String(entry, "manager") == decide.FieldManager })
 	// Without the marker, a write that only removes fields would have no manager.
-	nested.Map(target, "metadata")["managedFields"] = append(entries, restore.Marker(decide.FieldManager, target["apiVersion"]))
+	nested.Map(target, "metadata")["managedFields"] = append(entries, apply.Marker(decide.FieldManager, target["apiVersion"]))
 	return api.Write(ctx, http.MethodPut, path, target)
 }
 

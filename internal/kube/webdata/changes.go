@@ -13,8 +13,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -22,7 +22,7 @@ import (
 )
 
 // Load calls fn with the current keys and their recent versions; see web.Place.
-func Load(ctx context.Context, o *objects.Store, fn func(web.Write)) error {
+func Load(ctx context.Context, o *query.Store, fn func(web.Write)) error {
 	return o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true, Pick: past.PickOverview}, func(v *past.Version) error {
 		w := classify(o, o.ParseKey(v))
 		w.Deferred = v.Brief != nil
@@ -32,7 +32,7 @@ func Load(ctx context.Context, o *objects.Store, fn func(web.Write)) error {
 }
 
 // Describe returns what the writes changed. It reads the history, because only that has the write times.
-func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]web.Change, error) {
+func Describe(ctx context.Context, all *query.Store, writes []web.Write) ([]web.Change, error) {
 	changes := make([]web.Change, len(writes))
 	wanted := make(map[string][]*web.Change)
 	for i, w := range writes {
@@ -65,7 +65,7 @@ func Describe(ctx context.Context, all *objects.Store, writes []web.Write) ([]we
 }
 
 // Watched describes an event that has just happened.
-func Watched(o *objects.Store, ev *clientv3.Event) web.Change {
+func Watched(o *query.Store, ev *clientv3.Event) web.Change {
 	v := past.Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: ev.Type == mvccpb.DELETE}
 	if !v.Deleted {
 		v.Value, v.Created = ev.Kv.Value, ev.Kv.CreateRevision
@@ -83,12 +83,12 @@ func Watched(o *objects.Store, ev *clientv3.Event) web.Change {
 	return web.Change{Write: w}
 }
 
-func writeOf(o *objects.Store, e *objects.Entry) web.Write {
+func writeOf(o *query.Store, e *query.Entry) web.Write {
 	w := web.Write{Revision: e.Revision, Size: int64(len(e.Key) + len(e.Value)), Deleted: e.Deleted, Unseen: e.Unseen}
 	w.Item = web.Item{Key: e.Key, Resource: e.Group(), Namespace: e.Namespace, Name: e.Name}
 	if e.Resource.Name != "" {
 		w.Kind = strings.TrimSuffix(e.Title(), "/"+e.Name)
-		w.Quiet = objects.Noisy(e.Resource) || e.Resource.Kind == "IPAddress"
+		w.Quiet = query.Noisy(e.Resource) || e.Resource.Kind == "IPAddress"
 	} else {
 		w.Name = e.Key
 		w.Quiet = strings.HasPrefix(e.Key, o.Prefix) || strings.HasPrefix(e.Key, "compact_rev_key") // kube-apiserver's own keys
@@ -98,7 +98,7 @@ func writeOf(o *objects.Store, e *objects.Entry) web.Write {
 
 // classify is writeOf with the facts that need the value. It reads unmasked objects, and so
 // returns only flags and times from them.
-func classify(o *objects.Store, e *objects.Entry) web.Write {
+func classify(o *query.Store, e *query.Entry) web.Write {
 	w := writeOf(o, e)
 	if e.Created == e.Revision {
 		w.Created = e.Time
@@ -115,12 +115,12 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 			return w
 		}
 	}
-	short := objects.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}
+	short := query.Store{Options: o.Options, Prefix: o.Prefix, Keys: o.Keys, SkipManaged: true}
 	now, err := short.DecodeValue(e)
 	if err != nil {
 		return w
 	}
-	if created := objects.ParseTime(nested.String(now.Fields, "metadata", "creationTimestamp")); !created.IsZero() {
+	if created := query.ParseTime(nested.String(now.Fields, "metadata", "creationTimestamp")); !created.IsZero() {
 		w.Created = created
 	}
 	w.DeletionBegan = change.DeletionBegan(now.Fields)
@@ -130,13 +130,13 @@ func classify(o *objects.Store, e *objects.Entry) web.Write {
 	}
 	if before, err := short.DecodeBefore(e); err == nil {
 		fields := change.Compare(before.Fields, now.Fields)
-		w.StatusOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !objects.InStatus(f.Path) })
+		w.StatusOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !query.InStatus(f.Path) })
 	}
 	return w
 }
 
 // changeOf describes a version as keelson log does.
-func changeOf(o *objects.Store, e *objects.Entry) web.Change {
+func changeOf(o *query.Store, e *query.Entry) web.Change {
 	w, line := classify(o, e), o.LineOf(e)
 	if !w.StatusOnly {
 		line.DropStatus()

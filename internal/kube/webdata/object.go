@@ -9,21 +9,21 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
 // Object returns the page of a key; see web.Place. sourceFlags make a command read the same store.
-func Object(ctx context.Context, all *objects.Store, key string, revision, against int64, sourceFlags string) (*web.Object, error) {
+func Object(ctx context.Context, all *query.Store, key string, revision, against int64, sourceFlags string) (*web.Object, error) {
 	versions, omitted, err := latestVersions(ctx, all, key, revision, against)
 	if err != nil {
 		return nil, err
 	}
 	if len(versions) == 0 {
-		return nil, objects.ErrNotStored.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)",
+		return nil, query.ErrNotStored.Errorf("%w: no version of %s is stored; if there were any, they are compacted, and a backup may have them (--from)",
 			web.ErrNotFound, key)
 	}
 	last := len(versions) - 1
@@ -102,12 +102,12 @@ func beforeEdit(o *web.Object, created int64, chosen bool) (previous int64) {
 	return previous
 }
 
-func versionAt(versions []*objects.Entry, revision int64) int {
-	return slices.IndexFunc(versions, func(e *objects.Entry) bool { return e.Revision == revision })
+func versionAt(versions []*query.Entry, revision int64) int {
+	return slices.IndexFunc(versions, func(e *query.Entry) bool { return e.Revision == revision })
 }
 
 // textOf returns the text that keelson get prints.
-func textOf(o *objects.Store, e *objects.Entry) (string, error) {
+func textOf(o *query.Store, e *query.Entry) (string, error) {
 	e = o.DecodeEntry(&e.Version)
 	text, err := e.Object.YAML()
 	if e.Object.Fields == nil {
@@ -117,7 +117,7 @@ func textOf(o *objects.Store, e *objects.Entry) (string, error) {
 }
 
 // command returns the command line of a request for e, or "" if r is nil.
-func command(e *objects.Entry, r *undelete.Request, sourceFlags string) string {
+func command(e *query.Entry, r *undelete.Request, sourceFlags string) string {
 	if r == nil {
 		return ""
 	}
@@ -147,8 +147,8 @@ const (
 
 // latestVersions returns the latest versions of a key, the oldest first. It omits older status
 // updates, except those at the pinned revisions and those that were deleted.
-func latestVersions(ctx context.Context, o *objects.Store, key string, pinned ...int64) (versions []*objects.Entry, omitted bool, err error) {
-	var updates []*objects.Entry // that may be omitted
+func latestVersions(ctx context.Context, o *query.Store, key string, pinned ...int64) (versions []*query.Entry, omitted bool, err error) {
+	var updates []*query.Entry // that may be omitted
 	managers := o.NewManagerHistory()
 	slices.Sort(pinned)
 	selection := past.Selection{Ranges: []past.Range{past.Key(key)}, Before: true, Pick: past.PickLatest, Revisions: pinned}
@@ -166,7 +166,7 @@ func latestVersions(ctx context.Context, o *objects.Store, key string, pinned ..
 			updates = append(updates, e)
 		}
 		if versions = append(versions, e); len(updates) > maxStatusUpdates {
-			versions = slices.DeleteFunc(versions, func(old *objects.Entry) bool { return old == updates[0] })
+			versions = slices.DeleteFunc(versions, func(old *query.Entry) bool { return old == updates[0] })
 			updates, omitted = updates[1:], true
 		}
 		if len(versions) > maxVersions {
@@ -178,7 +178,7 @@ func latestVersions(ctx context.Context, o *objects.Store, key string, pinned ..
 }
 
 // listContents adds the deleted objects to the page of a deleted or terminating namespace.
-func listContents(ctx context.Context, o *objects.Store, namespace *web.Object) error {
+func listContents(ctx context.Context, o *query.Store, namespace *web.Object) error {
 	// The namespace existed after the revision from, up to until. Its deletion began at began.
 	from, began, until := int64(0), int64(0), int64(math.MaxInt64)
 	for _, c := range namespace.Changes { // the newest first

@@ -8,16 +8,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/web"
 )
 
 // Timeline returns what keelson log --operations shows.
-func Timeline(ctx context.Context, o *objects.Store, s past.Selection, by writers.Names) (*web.Timeline, error) {
-	var gaps objects.GapLines
+func Timeline(ctx context.Context, o *query.Store, s past.Selection, by writers.Names) (*web.Timeline, error) {
+	var gaps query.GapLines
 	gaps.Collect(&s)
 	report, err := operations.Read(ctx, o, s, by)
 	if err != nil {
@@ -25,7 +25,7 @@ func Timeline(ctx context.Context, o *objects.Store, s past.Selection, by writer
 	}
 	t := new(web.Timeline)
 	for _, gap := range gaps {
-		t.Gaps = append(t.Gaps, web.Change{After: objects.ParseTime(gap.After), Until: objects.ParseTime(gap.Until)})
+		t.Gaps = append(t.Gaps, web.Change{After: query.ParseTime(gap.After), Until: query.ParseTime(gap.Until)})
 	}
 	for _, a := range report.Activities {
 		c := rowOf(o, &a.LogLine, a.Describe(3))
@@ -38,13 +38,13 @@ func Timeline(ctx context.Context, o *objects.Store, s past.Selection, by writer
 	warnings, err := operations.Warnings(ctx, o, s.Since, s.Until)
 	for _, w := range warnings {
 		t.Warnings = append(t.Warnings, web.Warning{
-			Key: w.Key, Namespace: w.Namespace, Object: w.Object, Reason: w.Reason, Message: objects.Shorten(w.Message, 300), Count: w.Count, First: w.First,
+			Key: w.Key, Namespace: w.Namespace, Object: w.Object, Reason: w.Reason, Message: query.Shorten(w.Message, 300), Count: w.Count, First: w.First,
 		})
 	}
 	return t, err
 }
 
-func operationOf(o *objects.Store, op *operations.Operation) web.Operation {
+func operationOf(o *query.Store, op *operations.Operation) web.Operation {
 	d := op.Describe()
 	shown := web.Operation{Change: rowOf(o, op.Writes[0].LogLine, d.Headline), Details: firstFew(d.Details)}
 	shown.By, shown.Deleted = d.User.String(), d.Deletes
@@ -66,14 +66,14 @@ func firstFew(details []string) string {
 }
 
 // rowOf describes a line whose value is not at hand.
-func rowOf(o *objects.Store, l *objects.LogLine, text string) web.Change {
+func rowOf(o *query.Store, l *query.LogLine, text string) web.Change {
 	w := writeOf(o, o.ParseKey(&past.Version{Key: []byte(l.Key()), Revision: l.Revision, Unseen: l.Since}))
 	return withLine(w, l, text)
 }
 
-func withLine(w web.Write, l *objects.LogLine, text string) web.Change {
+func withLine(w web.Write, l *query.LogLine, text string) web.Change {
 	c := web.Change{Write: w, By: strings.Join(l.By, ", "), Text: text}
-	c.At, c.After, c.Until = objects.ParseTime(l.Time), objects.ParseTime(l.After), objects.ParseTime(l.Until)
+	c.At, c.After, c.Until = query.ParseTime(l.Time), query.ParseTime(l.After), query.ParseTime(l.Until)
 	if l.User.Name != "" {
 		c.By = writers.WithUser(l.User, l.By)
 	}
@@ -81,7 +81,7 @@ func withLine(w web.Write, l *objects.LogLine, text string) web.Change {
 }
 
 // nameUsers adds the users of an audit log to changes.
-func nameUsers(ctx context.Context, o *objects.Store, changes []web.Change) error {
+func nameUsers(ctx context.Context, o *query.Store, changes []web.Change) error {
 	var s past.Selection
 	for _, c := range changes {
 		if c.At.IsZero() {

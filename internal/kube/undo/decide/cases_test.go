@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -99,7 +99,7 @@ func play(t *testing.T, script string) string {
 }
 
 func (h *history) plan(args string) (*undo.Plan, error) {
-	store := &objects.Store{Reader: h, Prefix: "/", Options: objects.Options{Namespace: "shop", AllNamespaces: true, ShowSecrets: true}}
+	store := &query.Store{Reader: h, Prefix: "/", Options: query.Options{Namespace: "shop", AllNamespaces: true, ShowSecrets: true}}
 	r := undo.Request{Revision: h.moment}
 	for arg := range strings.FieldsSeq(args) {
 		switch flag, value, _ := strings.Cut(arg, "="); flag {
@@ -116,14 +116,14 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 		case "include":
 			r.Include = append(r.Include, decide.Reason(value))
 		default:
-			r.Targets = append(r.Targets, objects.KeyTarget(h.object(arg).key))
+			r.Targets = append(r.Targets, query.KeyTarget(h.object(arg).key))
 		}
 	}
 	return undo.New(h.t.Context(), store, r)
 }
 
 func (h *history) operations() (rows []string) {
-	report, err := operations.Read(h.t.Context(), &objects.Store{Reader: h, Prefix: "/"}, past.In(past.Prefix("/")), nil)
+	report, err := operations.Read(h.t.Context(), &query.Store{Reader: h, Prefix: "/"}, past.In(past.Prefix("/")), nil)
 	testaid.Must(h.t, err)
 	for _, op := range report.Operations {
 		if d, n := op.Describe(), op.Writes[0].Revision-h.moment; n > 0 {

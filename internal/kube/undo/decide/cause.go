@@ -3,7 +3,7 @@ package decide
 import (
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 )
 
 // causeOf describes the edits that stay because of their writers, or else the others.

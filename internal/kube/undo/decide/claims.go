@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/restore"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 )
 
 func volumeOf(claim map[string]any) string { return nested.String(claim, "spec", "volumeName") }
@@ -97,7 +97,7 @@ func (d *decider) swapVolume(claim *item, volume *Live) Advice {
 	}
 	a.Why = "To return " + claim.Title + " to its old data, replace it and restart its pods; both volumes are kept"
 	if claimedBy(volume) != "" {
-		a.Commands = append(a.Commands, volume.kubectl("patch", "--type=json", "-p", restore.Reservation(volume.Fields)))
+		a.Commands = append(a.Commands, volume.kubectl("patch", "--type=json", "-p", apply.Reservation(volume.Fields)))
 	}
 	deletion, fromTemplate := claim.kubectl("delete"), false
 	for _, pod := range d.Graph.podsOf(&claim.Object) {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/audit"
-	"github.com/keelson-io/keelson/internal/kube/restore"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -148,7 +148,7 @@ func (c *Change) Missing() bool {
 	if !c.Now.exists() {
 		return c.Then.exists()
 	}
-	restored := func(entry any) bool { return nested.String(entry, "manager") == restore.FieldManager }
+	restored := func(entry any) bool { return nested.String(entry, "manager") == apply.FieldManager }
 	return c.Replaced() && !c.Now.Terminating() && slices.ContainsFunc(writers.Entries(c.Now.Fields), restored)
 }
 

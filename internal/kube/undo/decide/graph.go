@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 )
 
 // Graph has the references among the current objects, without their fields. Its zero value is empty.

@@ -19,8 +19,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/audit"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 )
 
 // Request says what to take back.

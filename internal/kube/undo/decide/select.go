@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/restore"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
@@ -99,7 +99,7 @@ func (d *decider) findProtectedNamespaces() {
 // Untouched reports whether an object's managedFields show that nobody has set a field after a time.
 func Untouched(fields map[string]any, since time.Time) bool {
 	// Keys are rotated with kubectl replace, which rewrites this annotation.
-	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + restore.LastApplied}.replace(nil, map[string]any{}))
+	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + apply.LastApplied}.replace(nil, map[string]any{}))
 	entries := slices.DeleteFunc(slices.Clone(writers.Entries(fields)), func(entry any) bool { return Same(nested.Map(entry, "fieldsV1"), record) })
 	last := change.Last(map[string]any{"metadata": map[string]any{"managedFields": entries}}).At
 	return !last.IsZero() && !last.After(since)
@@ -172,7 +172,7 @@ func (it *item) creators() (by []string) {
 			by = e.By
 		}
 	}
-	if slices.Contains(by, restore.FieldManager) { // it restores the objects of controllers too
+	if slices.Contains(by, apply.FieldManager) { // it restores the objects of controllers too
 		return nil
 	}
 	return by

@@ -1,0 +1,60 @@
+package modify
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/kube/undo/decide"
+)
+
+// undoCommands writes the commands of a plan's advice for a shell.
+type undoCommands struct {
+	again   string // repeats this undo
+	flags   string // make another undo use the same store and revision
+	cluster string // the flags that select the API server, for both keelson and kubectl
+}
+
+func (c undoCommands) nextSteps(all []decide.Advice) string {
+	return section("Next steps:", c.script(all))
+}
+
+// script returns the advice as commands with comments.
+func (c undoCommands) script(all []decide.Advice) []string {
+	var lines, afterwards []string
+	for _, a := range all {
+		lines = slices.Concat(lines, []string{"# " + a.Why + "."}, c.format(a.Commands), c.format(a.Finally))
+		afterwards = append(afterwards, c.format(a.Afterwards)...)
+	}
+	if slices.ContainsFunc(all, func(a decide.Advice) bool { return a.Again }) {
+		lines = slices.Concat(lines, []string{"# Then repeat the undo.", c.again}, afterwards)
+	}
+	return lines
+}
+
+func (c undoCommands) format(commands []decide.Command) (lines []string) {
+	for _, command := range commands {
+		if command.Kubectl != nil {
+			lines = append(lines, "kubectl"+c.cluster+quoteAll(command.Kubectl...))
+			continue
+		}
+		line := "keelson undo" + quoteAll(command.Objects...)
+		if command.Namespace != "" {
+			line += quoteAll("-n", command.Namespace)
+		}
+		if command.Include != "" {
+			line += " --include=" + string(command.Include)
+		}
+		lines = append(lines, line+c.cluster+c.flags)
+	}
+	return lines
+}
+
+// quoteAll returns each word after a space.
+func quoteAll(words ...string) string {
+	var b strings.Builder
+	for _, word := range words {
+		b.WriteString(" " + shellquote.Word(word))
+	}
+	return b.String()
+}

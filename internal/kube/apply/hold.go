@@ -1,0 +1,45 @@
+package apply
+
+import (
+	"fmt"
+
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/pkg/past/manifest"
+)
+
+// workloads lists the built-in kinds that run pods.
+var workloads = []string{"Pod", "ReplicationController", "ReplicaSet", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"}
+
+// prerequisite is what other objects wait for: the data or the policies of a namespace, or the replicas of an old UID.
+type prerequisite struct{ what, of string }
+
+// noteMissing records an object that could not be created, if others must wait for it.
+func (r *restorer) noteMissing(o *Object) {
+	switch {
+	case o.is("PersistentVolumeClaim"), o.is("Secret"):
+		r.missing[prerequisite{"data", o.namespace()}] = o.Title
+	case o.is("NetworkPolicy"):
+		r.missing[prerequisite{"policies", o.namespace()}] = o.Title
+	case o.is("ReplicaSet"):
+		for _, owner := range ownersOf(o.Stored) {
+			r.missing[prerequisite{"replicas", nested.String(owner, "uid")}] = o.Title
+		}
+	}
+}
+
+// holdBack returns an error if o must wait for an object that could not be created.
+func (r *restorer) holdBack(o *Object) error {
+	const regardless = "to restore it regardless, omit --apply and pipe the output to kubectl create -f -"
+	if missing := r.missing[prerequisite{"data", o.namespace()}]; missing != "" && (o.custom() || o.is("StatefulSet")) {
+		return fmt.Errorf("not attempted, because its controller could replace the missing %s with a new one", missing)
+	}
+	if missing := r.missing[prerequisite{"policies", o.namespace()}]; missing != "" && (o.custom() || o.is(workloads...)) {
+		return fmt.Errorf("not attempted, because pods could run without the missing %s; %s", missing, regardless)
+	}
+	// Once the owner exists, a second run leaves its ReplicaSets to a controller that never recreates them.
+	if missing := r.missing[prerequisite{"replicas", o.UID}]; missing != "" && manifest.Held(object.Object{Fields: o.Stored}) {
+		return fmt.Errorf("not attempted, because its controller might not recreate the missing %s; %s", missing, regardless)
+	}
+	return nil
+}
