@@ -145,3 +145,18 @@ func packages(t *testing.T) map[string][]string {
 	}
 	return imports
 }
+
+// TestOneModel: other packages ask internal/kube/model for owners and managed fields. Only their messages name these fields.
+func TestOneModel(t *testing.T) {
+	t.Chdir("..")
+	field := regexp.MustCompile(`[".:](managedFields|ownerReferences)\b`)
+	exempt := regexp.MustCompile(`kube/model/|/kubemeta/|^pkg/object/|/testaid/|/demo/|_test.go`)
+	for pkg := range pictured(t) {
+		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
+		for _, name := range slices.DeleteFunc(files, exempt.MatchString) {
+			if text, err := os.ReadFile(name); err != nil || field.Match(text) {
+				t.Errorf("%s: use internal/kube/model for %s (%v)", name, field.Find(text), err)
+			}
+		}
+	}
+}

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -89,7 +89,7 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 		return nil
 	}
 	system, err := api.Do(cmd.Context(), http.MethodGet, "/api/v1/namespaces/kube-system", nil)
-	switch uid := nested.String(system, "metadata", "uid"); {
+	switch uid := model.UID(system); {
 	case err != nil:
 		cli.Notef(cmd, "cannot check that the objects come from this cluster: %s", escape(err.Error()))
 	case uid != origin:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 const (
@@ -208,7 +209,7 @@ func (r *API) Write(ctx context.Context, method, path string, body any) (map[str
 // Delete deletes exactly this version of an object, and unless it is to orphan them, its dependents.
 func (r *API) Delete(ctx context.Context, path string, current map[string]any, orphan bool) error {
 	options := map[string]any{
-		"preconditions":     map[string]any{"uid": uidOf(current), "resourceVersion": nested.String(current, "metadata", "resourceVersion")},
+		"preconditions":     map[string]any{"uid": model.UID(current), "resourceVersion": nested.String(current, "metadata", "resourceVersion")},
 		"propagationPolicy": "Background",
 	}
 	if orphan {
@@ -255,7 +256,7 @@ func (r *restorer) update(ctx context.Context, o *Object, subresource string, ch
 			if updated, readErr = r.do(ctx, http.MethodGet, o.path(), nil); readErr != nil {
 				return readErr
 			}
-			if uidOf(updated) != uidOf(o.current) {
+			if model.UID(updated) != model.UID(o.current) {
 				return errors.New("the object has been replaced")
 			}
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -233,17 +234,13 @@ func (r *restorer) did(o *Object, result Result, change string) {
 
 // ours reports whether this run or an earlier one created the object.
 func (o *Object) ours() bool {
-	return o.created || o.current != nil && uidOf(o.current) != o.UID && managedBy(o.current, "manager", FieldManager)
+	return o.created || o.current != nil && model.UID(o.current) != o.UID && managedBy(o.current, "manager", FieldManager)
 }
 
 // managedBy reports whether an entry of managedFields has the value in a field.
 func managedBy(fields map[string]any, name, value string) bool {
-	return slices.ContainsFunc(nested.List(fields, "metadata", "managedFields"), func(entry any) bool { return nested.String(entry, name) == value })
+	return slices.ContainsFunc(model.Entries(fields), func(entry any) bool { return nested.String(entry, name) == value })
 }
-
-func uidOf(fields map[string]any) string { return nested.String(fields, "metadata", "uid") }
-
-func ownersOf(fields map[string]any) []any { return nested.List(fields, "metadata", "ownerReferences") }
 
 func deleting(fields map[string]any) bool {
 	return nested.String(fields, "metadata", "deletionTimestamp") != ""

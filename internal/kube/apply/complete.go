@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 var errNotCounted = errors.New("no controller has counted its usage")
@@ -125,7 +126,7 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 		r.dropped = append(r.dropped, lost("status", status, o.current["status"])...)
 	}
 	own := func(entry any) bool {
-		return nested.String(entry, "manager") == FieldManager && nested.String(entry, "subresource") == "status"
+		return model.Manager(entry) == FieldManager && model.OfStatus(entry)
 	}
 	switch {
 	case err != nil:
@@ -137,7 +138,7 @@ func (r *restorer) restoreStatus(ctx context.Context, o *Object) error {
 		r.did(o, Done, "given its status")
 	case o.created:
 		r.note(o, "left WITHOUT its old status, because a controller has written one first; keelson get --revision prints the old one")
-	case !slices.ContainsFunc(nested.List(o.current, "metadata", "managedFields"), own):
+	case !slices.ContainsFunc(model.Entries(o.current), own):
 		r.note(o, "has a status from a controller, which is not replaced")
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // create creates an object. It leaves created unset if somebody else was faster.
@@ -33,7 +34,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	}
 	if metadata := nested.Map(o.Manifest, "metadata"); o.blank() && onlyNames(metadata) {
 		// The API server records no manager for an empty object, so a second run would not recognize it.
-		metadata["managedFields"] = []any{Marker(FieldManager, o.Manifest["apiVersion"])}
+		metadata[model.ManagersField] = []any{Marker(FieldManager, o.Manifest["apiVersion"])}
 	}
 	var made map[string]any
 	var refused []string

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -89,9 +90,9 @@ func (o *Object) leaving() error {
 	switch {
 	case deleting(o.current):
 		return errors.New("it is still being deleted" + RetainAdviceFor(o.builtinKind()))
-	case !o.Doomed || uidOf(o.current) != o.UID:
+	case !o.Doomed || model.UID(o.current) != o.UID:
 		return nil
-	case len(ownersOf(o.current)) > 1: // another owner may keep it
+	case len(model.Owners(o.current)) > 1: // another owner may keep it
 	case o.is("Secret"), o.is("ConfigMap"): // deleting other kinds may destroy data that is not in the store
 		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
 	}
@@ -120,7 +121,7 @@ func (o *Object) lacksStatus() bool {
 	if !HasStatus(o.Manifest) || !HasStatus(o.current) {
 		return HasStatus(o.Manifest)
 	}
-	if uidOf(o.current) == o.UID {
+	if model.UID(o.current) == o.UID {
 		return false
 	}
 	for name, value := range nested.Map(o.Manifest, "status") {

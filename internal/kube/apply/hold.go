@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -22,7 +23,7 @@ func (r *restorer) noteMissing(o *Object) {
 	case o.is("NetworkPolicy"):
 		r.missing[prerequisite{"policies", o.namespace()}] = o.Title
 	case o.is("ReplicaSet"):
-		for _, owner := range ownersOf(o.Stored) {
+		for _, owner := range model.Owners(o.Stored) {
 			r.missing[prerequisite{"replicas", nested.String(owner, "uid")}] = o.Title
 		}
 	}

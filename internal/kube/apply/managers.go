@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // LastApplied is the annotation in which client-side kubectl apply records the fields that it may remove.
@@ -23,9 +24,9 @@ func applies(entry any) bool { return nested.String(entry, "operation") == "Appl
 func formerManagers(stored map[string]any) []any { return managersOf(stored, "", "scale", "resize") }
 
 func managersOf(stored map[string]any, subresources ...string) []any {
-	return slices.DeleteFunc(slices.Clone(nested.List(stored, "metadata", "managedFields")), func(entry any) bool {
+	return slices.DeleteFunc(slices.Clone(model.Entries(stored)), func(entry any) bool {
 		// Apart from its marker, an earlier restore's entry is the only record of what the author had set.
-		return !slices.Contains(subresources, nested.String(entry, "subresource")) || nested.String(entry, "manager") == FieldManager && applies(entry)
+		return !slices.Contains(subresources, nested.String(entry, "subresource")) || model.Manager(entry) == FieldManager && applies(entry)
 	})
 }
 
@@ -33,7 +34,7 @@ func managersOf(stored map[string]any, subresources ...string) []any {
 type entryID [3]string
 
 func idOf(entry any) entryID {
-	return entryID{nested.String(entry, "manager"), nested.String(entry, "operation"), nested.String(entry, "subresource")}
+	return entryID{model.Manager(entry), nested.String(entry, "operation"), nested.String(entry, "subresource")}
 }
 
 func (id entryID) in(entries []any) int {
@@ -61,7 +62,7 @@ func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
 		former["status"] = status
 	}
 	_, err := r.update(ctx, o, "", func() (patch map[string]any) {
-		entries := slices.Clone(nested.List(o.current, "metadata", "managedFields"))
+		entries := slices.Clone(model.Entries(o.current))
 		for subresource, managers := range former {
 			own := entryID{FieldManager, "Update", subresource}.in(entries)
 			if own < 0 || (entryID{FieldManager, "Apply", subresource}).in(entries) >= 0 {
@@ -75,7 +76,7 @@ func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
 					entries = append(entries, entry)
 				}
 			}
-			patch = map[string]any{"metadata": map[string]any{"managedFields": entries}}
+			patch = model.OnlyEntries(entries)
 		}
 		return patch
 	})
@@ -88,16 +89,16 @@ func (r *restorer) restoreManagers(ctx context.Context, o *Object) error {
 // restoreLinkManagers hands the owner reference with a UID to the managers of the old one. Otherwise
 // server-side apply could not release the object, which would then be deleted with its owner.
 func (r *restorer) restoreLinkManagers(ctx context.Context, o *Object, old, uid string) error {
-	path := []string{"fieldsV1", "f:metadata", "f:ownerReferences"}
+	path := []string{"fieldsV1", "f:metadata", model.FieldKey + model.OwnersField}
 	oldKey, key := fmt.Sprintf(`k:{"uid":%q}`, old), fmt.Sprintf(`k:{"uid":%q}`, uid)
 	former := slices.DeleteFunc(formerManagers(o.Stored), func(entry any) bool {
-		return nested.Map(entry, path...)[oldKey] == nil || nested.String(entry, "manager") == FieldManager
+		return nested.Map(entry, path...)[oldKey] == nil || model.Manager(entry) == FieldManager
 	})
 	if !slices.ContainsFunc(former, applies) {
 		return nil
 	}
 	_, err := r.update(ctx, o, "", func() map[string]any {
-		entries := nested.List(o.current, "metadata", "managedFields")
+		entries := model.Entries(o.current)
 		own := entryID{FieldManager, "Update"}.in(entries)
 		if own < 0 || nested.Map(entries[own], path...)[key] == nil {
 			return nil
@@ -119,7 +120,7 @@ func (r *restorer) restoreLinkManagers(ctx context.Context, o *Object, old, uid 
 			delete(fields, oldKey)
 			fields[key] = nested.Map(entry, path...)[oldKey]
 		}
-		return map[string]any{"metadata": map[string]any{"managedFields": entries}}
+		return model.OnlyEntries(entries)
 	})
 	return err
 }

@@ -9,15 +9,16 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // link gives an object its owner references, with the UIDs that the owners have now. If somebody
 // else has created the object again, it only reports those that are missing.
 func (r *restorer) link(ctx context.Context, o *Object) error {
-	if !o.ours() && (o.current == nil || uidOf(o.current) == o.UID) {
+	if !o.ours() && (o.current == nil || model.UID(o.current) == o.UID) {
 		return nil
 	}
-	for _, ref := range ownersOf(o.Stored) {
+	for _, ref := range model.Owners(o.Stored) {
 		if err := r.linkOwner(ctx, o, maps.Clone(nested.Map(ref))); err != nil {
 			return err
 		}
@@ -32,7 +33,7 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 		namesake := func(has any) bool {
 			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]
 		}
-		if !slices.ContainsFunc(ownersOf(o.current), namesake) {
+		if !slices.ContainsFunc(model.Owners(o.current), namesake) {
 			r.note(o, "not linked to "+owner+why)
 		}
 	}
@@ -57,17 +58,17 @@ func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any)
 	}
 	ref["uid"] = uid
 	changed, err := r.update(ctx, o, "", func() map[string]any {
-		refs := ownersOf(o.current)
+		refs := model.Owners(o.current)
 		if slices.ContainsFunc(refs, func(has any) bool {
 			return nested.String(has, "uid") == uid || nested.Get[bool](has, "controller") && ref["controller"] == true
 		}) {
 			return nil
 		}
-		if o.LinkedUID != "" && o.LinkedUID == uidOf(o.current) {
+		if o.LinkedUID != "" && o.LinkedUID == model.UID(o.current) {
 			r.note(o, "not linked to "+owner+" again: the reference was removed after an earlier restore")
 			return nil
 		}
-		return map[string]any{"metadata": map[string]any{"ownerReferences": append(refs, ref)}}
+		return map[string]any{"metadata": map[string]any{model.OwnersField: append(refs, ref)}}
 	})
 	if err == nil {
 		err = r.restoreLinkManagers(ctx, o, old, uid)
@@ -93,7 +94,7 @@ func (r *restorer) ownerUID(ctx context.Context, namespace string, ref map[strin
 		return "", errNamespacedOwner
 	}
 	owner, err := r.get(ctx, res.path(namespace, nested.String(ref, "name")))
-	uid, old := uidOf(owner), nested.String(ref, "uid")
+	uid, old := model.UID(owner), nested.String(ref, "uid")
 	if err != nil || deleting(owner) || uid != old && !r.restored[old] && !managedBy(owner, "manager", FieldManager) {
 		return "", err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // allocation is an address or port that the API server had chosen for a Service.
@@ -69,13 +70,13 @@ func (r *restorer) post(ctx context.Context, o *Object) (made map[string]any, re
 // disown removes the allocations from undelete's managed fields, or they would count as the author's choice from now on.
 func (r *restorer) disown(ctx context.Context, o *Object) error {
 	_, err := r.update(ctx, o, "", func() (patch map[string]any) {
-		entries := nested.List(o.current, "metadata", "managedFields")
+		entries := model.Entries(o.current)
 		own := entryID{FieldManager, "Update"}.in(entries)
 		for _, a := range o.allocations() {
 			for _, name := range a.names {
 				if own >= 0 && nested.Map(entries[own], a.managed...)["f:"+name] != nil {
 					delete(nested.Map(entries[own], a.managed...), "f:"+name)
-					patch = map[string]any{"metadata": map[string]any{"managedFields": entries}}
+					patch = model.OnlyEntries(entries)
 				}
 			}
 		}

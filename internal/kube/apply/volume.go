@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 var errNotReleased = errors.New("is not released yet")
@@ -23,7 +24,7 @@ var errNotReleased = errors.New("is not released yet")
 // so the API server must refuse the patch unless that claim has released the volume.
 func Reservation(volume map[string]any) string {
 	ref, phase := nested.Map(volume, "spec", "claimRef"), "Released"
-	if released(volume) {
+	if model.Released(volume) {
 		phase = nested.String(volume, "status", "phase")
 	}
 	patch := fmt.Sprintf(`[{"op":"test","path":"/status/phase","value":%q},{"op":"test","path":"/spec/claimRef/uid","value":%q},`+
@@ -76,7 +77,7 @@ const RescueAdvice = "; the old volume still exists: to save any data that is le
 // same name, and the policy Recycle erases even a volume that stays reserved.
 func DataInDoubt(volume map[string]any) string {
 	spec := nested.Map(volume, "spec")
-	if nested.Map(spec, "claimRef") != nil && spec["persistentVolumeReclaimPolicy"] != "Recycle" {
+	if nested.Map(spec, "claimRef") != nil && model.ReclaimPolicy(volume) != "Recycle" {
 		return ""
 	}
 	return "may not get its data back: volume " + nested.String(volume, "metadata", "name") +
@@ -108,7 +109,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 			return fmt.Errorf("its volume %s was not restored", name)
 		case volume == nil:
 			lost, advice = "is gone", claim.VolumeAdvice
-		case deleting(volume) && retained(volume) && refersTo(ref, claim):
+		case deleting(volume) && model.Retained(volume) && refersTo(ref, claim):
 			return fmt.Errorf("its volume %s is being deleted, but the data is retained; "+
 				"wait until the volume is gone, then add pv/%s to the command", name, name)
 		case deleting(volume):
@@ -123,7 +124,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 				r.matchFree(claim, volume)
 			}
 			return nil
-		case !retained(volume):
+		case !model.Retained(volume):
 			lost, advice = "is not retained", RescueAdvice
 		default:
 			return r.reserve(ctx, claim, volume)
@@ -207,7 +208,7 @@ func (r *restorer) rejoinClaim(ctx context.Context, volume *Object) error {
 	}
 	// A claim that is being deleted would release the volume, and its reclaim policy may be Delete.
 	if err == nil && nested.String(claim, "spec", "volumeName") == volume.name() && !deleting(claim) {
-		ref["uid"] = uidOf(claim)
+		ref["uid"] = model.UID(claim)
 	}
 	return err
 }
@@ -227,13 +228,13 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 		ref := nested.Map(volume, "spec", "claimRef")
 		switch uid := nested.String(ref, "uid"); {
 		case !refersTo(ref, claim):
-		case current == "" && uid != uidOf(claim.current) && (uid == "" || retained(volume)) && mismatch(claim.current, volume) != "":
+		case current == "" && uid != model.UID(claim.current) && (uid == "" || model.Retained(volume)) && mismatch(claim.current, volume) != "":
 			return fmt.Errorf("the pending claim cannot bind its former volume %s, which does not match its %s; "+
 				"delete that claim, and undelete the original by name with --revision (keelson log lists them)", name, mismatch(claim.current, volume))
-		case uid == "" || uid == uidOf(claim.current):
+		case uid == "" || uid == model.UID(claim.current):
 			r.note(claim, "is pending, and its former volume "+name+" is reserved for it")
 			return nil
-		case retained(volume) && released(volume):
+		case model.Retained(volume) && model.Released(volume):
 			return r.reserve(ctx, claim, volume)
 		}
 	}
@@ -245,7 +246,7 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 
 func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string]any) error {
 	name, ref := nested.String(volume, "metadata", "name"), nested.Map(volume, "spec", "claimRef")
-	if !released(volume) {
+	if !model.Released(volume) {
 		return fmt.Errorf("volume %s %w", name, errNotReleased)
 	}
 	if nested.String(ref, "uid") == "" {
@@ -261,15 +262,4 @@ func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string
 
 func refersTo(ref map[string]any, claim *Object) bool {
 	return ref["namespace"] == claim.namespace() && ref["name"] == claim.name()
-}
-
-func retained(volume map[string]any) bool {
-	return nested.String(volume, "spec", "persistentVolumeReclaimPolicy") == "Retain"
-}
-
-// released reports whether the volume's claim is gone. A volume that could not be deleted stays
-// Failed, even after its policy is changed to Retain.
-func released(volume map[string]any) bool {
-	phase := nested.String(volume, "status", "phase")
-	return phase == "Released" || phase == "Failed"
 }

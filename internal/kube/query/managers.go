@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"hash/maphash"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -118,7 +118,7 @@ func (o *Store) DecodeBefore(e *Entry) (object.Object, error) {
 // one. They then say nothing about this write. It must see the versions of a key in order.
 func (h *ManagerHistory) Parse(v *past.Version) *Entry {
 	e := h.reader.ParseKey(v)
-	entries := nested.List(h.decodeBoth(e).Fields, "metadata", "managedFields")
+	entries := model.Entries(h.decodeBoth(e).Fields)
 	if e.Deleted || len(entries) == 0 {
 		delete(h.last, e.Key)
 		return e

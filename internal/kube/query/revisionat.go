@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -119,7 +120,7 @@ func (o *Store) writtenAt(v *past.Version, managers *ManagerHistory) (at time.Ti
 // API server's less precise time in managedFields takes precedence if the two disagree.
 func renewedAt(lease map[string]any) time.Time {
 	var managed time.Time
-	for _, entry := range nested.List(lease, "metadata", "managedFields") {
+	for _, entry := range model.Entries(lease) {
 		if at, _ := time.Parse(time.RFC3339, nested.String(entry, "time")); at.After(managed) {
 			managed = at
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
@@ -27,13 +28,13 @@ func tiesOf(e *Entry) Ties {
 		return Ties{Terminating: e.Brief != nil && e.Brief.Deleting, Encrypted: errors.Is(e.Err, object.ErrEncrypted)}
 	}
 	t := Ties{
-		UID: nested.String(fields, "metadata", "uid"), Terminating: !change.DeletionBegan(fields).IsZero(),
+		UID: model.UID(fields), Terminating: !change.DeletionBegan(fields).IsZero(),
 		Release: helm.ReleaseOf(fields), Hook: helm.IsHook(fields), Status: helm.StatusOf(fields),
 	}
-	for _, ref := range nested.List(fields, "metadata", "ownerReferences") {
+	for _, ref := range model.Owners(fields) {
 		t.Owners = append(t.Owners, nested.String(ref, "uid"))
 	}
-	if claim := nested.String(fields, "spec", "claimRef", "uid"); claim != "" {
+	if claim := model.ClaimUID(fields); claim != "" {
 		t.Owners = append(t.Owners, claim)
 	}
 	return t

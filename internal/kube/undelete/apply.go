@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -19,7 +20,7 @@ var awaited = map[string]string{"Secret": "v1", "PersistentVolumeClaim": "v1", "
 // planApply makes the objects for Plan.Apply.
 func (p *planner) planApply(ctx context.Context) {
 	if e, _ := p.read(ctx, p.Prefix+"namespaces/kube-system", 0); e != nil { // the user may have no right to read it
-		p.plan.Cluster = nested.String(e.Object.Fields, "metadata", "uid")
+		p.plan.Cluster = model.UID(e.Object.Fields)
 	}
 	p.maker.Reallocates = true
 	p.maker.Retained = func(string) bool { return true } // the API server is asked later

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -266,5 +267,5 @@ func (p *planner) ownerExists(ctx context.Context, namespace string, owner manif
 	}
 	e, err := p.read(ctx, key, 0)
 	// The garbage collector would also delete the dependents of an owner that is being deleted.
-	return err == nil && e != nil && nested.String(e.Object.Fields, "metadata", "uid") == owner.UID && !deleting(e.Object)
+	return err == nil && e != nil && model.UID(e.Object.Fields) == owner.UID && !deleting(e.Object)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -41,7 +42,7 @@ func factsOf(store *query.Store, e *query.Entry) *facts {
 	f := &facts{
 		err:         e.Err,
 		uid:         nested.String(metadata, "uid"),
-		ownerRefs:   ownerRefs(o),
+		ownerRefs:   model.Owners(o.Fields),
 		finalizers:  nested.List(metadata, "finalizers"),
 		selected:    store.Labels.Matches(o),
 		deleting:    deleting(o),

@@ -2,6 +2,7 @@ package undelete
 
 import (
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -9,9 +10,7 @@ import (
 )
 
 // hasContents reports whether deleting an object of the resource deletes the objects in it.
-func hasContents(r object.Resource) bool {
-	return r.Group == "" && r.Name == "namespaces" || r.Group == "apiextensions.k8s.io" && r.Name == "customresourcedefinitions"
-}
+func hasContents(r object.Resource) bool { return model.Builtin(r.Kind).Container }
 
 func isStorage(r object.Resource) bool {
 	return r.Kind == "PersistentVolumeClaim" || r.Kind == "PersistentVolume"
@@ -29,10 +28,8 @@ func disposable(e *query.Entry) bool {
 		return e.Name == "default" && !manifest.Customized(e.Object)
 	case "ConfigMap":
 		return e.Name == "kube-root-ca.crt"
-	case "Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice":
-		return true
 	}
-	return query.Noisy(e.Resource)
+	return model.Builtin(e.Resource.Kind).Disposable || query.Noisy(e.Resource)
 }
 
 // createdAtStart reports whether e is the APIService of a built-in API. Undelete still skips these,
@@ -51,8 +48,6 @@ func completes(condition any) bool {
 }
 
 func deleting(o object.Object) bool { return !change.DeletionBegan(o.Fields).IsZero() }
-
-func ownerRefs(o object.Object) []any { return nested.List(o.Fields, "metadata", "ownerReferences") }
 
 func ownerOf(ref any) manifest.Owner {
 	text := func(name string) string { return nested.String(ref, name) }

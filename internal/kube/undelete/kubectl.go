@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -120,8 +121,8 @@ func (p *planner) keepRestoredOwners(c *candidate, now *facts, made object.Objec
 	for _, ref := range now.ownerRefs {
 		owner := ownerOf(ref)
 		succeeds := func(old any) bool { return ownerOf(old).Kind == owner.Kind && ownerOf(old).Name == owner.Name }
-		if slices.ContainsFunc(c.ownerRefs, succeeds) && !slices.ContainsFunc(ownerRefs(made), succeeds) && p.maker.Lives(owner) {
-			nested.Map(made.Fields, "metadata")["ownerReferences"] = append(ownerRefs(made), ref)
+		if slices.ContainsFunc(c.ownerRefs, succeeds) && !slices.ContainsFunc(model.Owners(made.Fields), succeeds) && p.maker.Lives(owner) {
+			model.SetOwners(made.Fields, append(model.Owners(made.Fields), ref))
 		}
 	}
 }
@@ -130,7 +131,7 @@ func (p *planner) keepRestoredOwners(c *candidate, now *facts, made object.Objec
 func (p *planner) warnFinalizers(now *facts, made object.Object) {
 	var lost []string
 	for _, finalizer := range now.finalizers {
-		if name := nested.String(finalizer); !slices.Contains(nested.List(made.Fields, "metadata", "finalizers"), any(name)) {
+		if name := nested.String(finalizer); !slices.Contains(model.Finalizers(made.Fields), any(name)) {
 			lost = append(lost, name)
 		}
 	}
@@ -170,7 +171,7 @@ type shortfalls struct {
 
 func (p *planner) count(sum *shortfalls, e *query.Entry, made object.Object) {
 	stored := e.Object.Fields
-	if len(ownerRefs(made)) < len(ownerRefs(e.Object)) {
+	if len(model.Owners(made.Fields)) < len(model.Owners(e.Object.Fields)) {
 		sum.ownerless++
 	}
 	if apply.Applied(stored) {

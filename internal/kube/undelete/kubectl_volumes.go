@@ -7,6 +7,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -49,7 +50,7 @@ func (p *planner) readVolumes(ctx context.Context) (*volumes, error) {
 		}
 	})
 	if err == nil && p.InUse && len(v.byName) > 0 {
-		err = each("persistentvolumeclaims", func(e *query.Entry) { v.liveClaims[nested.String(e.Object.Fields, "metadata", "uid")] = true })
+		err = each("persistentvolumeclaims", func(e *query.Entry) { v.liveClaims[model.UID(e.Object.Fields)] = true })
 	}
 	if v.hidden = query.Denied(err); v.hidden {
 		return v, nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -73,7 +74,7 @@ func (p *planner) manifestOf(c *candidate, e *query.Entry) (object.Object, Reaso
 		return p.includes(Reason(reason)) || reason == manifest.Controlled && p.stranded(c)
 	}
 	if len(c.stripped) > 0 {
-		nested.Map(e.Object.Fields, "metadata")["ownerReferences"] = append(ownerRefs(e.Object), c.stripped...)
+		model.SetOwners(e.Object.Fields, append(model.Owners(e.Object.Fields), c.stripped...))
 	}
 	p.warnFormer(c)
 	p.mergeFinal(c, e)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -112,7 +113,7 @@ func (p *planner) leaveOut(c *candidate, e *query.Entry, left Reason, earlier bo
 // comesWithJob reports whether e is a pod of a Job among the candidates. A restored Job selects
 // pods by its new UID, so it would disown this one and start another.
 func (p *planner) comesWithJob(e *query.Entry) bool {
-	return e.Resource.Kind == "Pod" && slices.ContainsFunc(nested.List(e.Object.Fields, "metadata", "ownerReferences"), func(ref any) bool {
+	return e.Resource.Kind == "Pod" && slices.ContainsFunc(model.Owners(e.Object.Fields), func(ref any) bool {
 		job := p.byKey[p.Prefix+"jobs/"+e.Namespace+"/"+nested.String(ref, "name")]
 		return job != nil && job.uid == nested.String(ref, "uid") && nested.Get[bool](ref, "controller")
 	})

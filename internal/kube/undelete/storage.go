@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -28,7 +29,7 @@ func claimUID(volume object.Object) string {
 }
 
 func reclaimPolicy(volume object.Object) string {
-	return nested.String(volume.Fields, "spec", "persistentVolumeReclaimPolicy")
+	return model.ReclaimPolicy(volume.Fields)
 }
 
 // rebinds reports whether a later version of a claim or volume has another partner.

@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
 // teardownFields are those that change in the course of any deletion.
 var teardownFields = []string{
-	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata.ownerReferences",
+	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata." + model.OwnersField,
 	"metadata.deletionTimestamp", "metadata.deletionGracePeriodSeconds",
 }
 
@@ -53,7 +54,7 @@ func (p *planner) mergeFinal(c *candidate, e *query.Entry) {
 func takeProtective(kind string, fields, final map[string]any) {
 	switch kind {
 	case "PersistentVolume":
-		const policy = "persistentVolumeReclaimPolicy"
+		const policy = model.ReclaimPolicyField
 		if spec := nested.Map(fields, "spec"); spec != nil && nested.String(final, "spec", policy) == "Retain" {
 			spec[policy] = "Retain"
 		}

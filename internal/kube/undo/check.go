@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
@@ -91,7 +91,7 @@ func (p *Plan) checkCluster(ctx context.Context, c *client.Client) error {
 			continue
 		case err != nil && code != http.StatusNotFound:
 			return err
-		case nested.String(served, "metadata", "uid") != nested.String(stored.Fields, "metadata", "uid"):
+		case model.UID(served) != model.UID(stored.Fields):
 			return fmt.Errorf("%w: its namespace %s is not the one in the store", ErrOtherCluster, stored.Name)
 		}
 		return nil

@@ -3,10 +3,10 @@ package undo
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -90,7 +90,7 @@ func (o *observer) readGraph(ctx context.Context) error {
 	for _, c := range o.changes {
 		switch {
 		case c.Routine, !c.Selected, len(c.Edits) == 0 && !c.Differs():
-		case c.Missing() && nested.List(c.Then.Fields, "metadata", "ownerReferences") != nil:
+		case c.Missing() && model.Owners(c.Then.Fields) != nil:
 			namespaces[""] = true // the owner may be cluster-scoped
 		case c.Now.Version == nil:
 		case c.Now.Created > o.Revision, c.Now.Terminating(), writers.IsCustom(c.Resource):

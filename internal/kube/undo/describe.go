@@ -7,6 +7,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -40,7 +41,7 @@ func (p *Plan) Diff(s *decide.Step) []DiffLine {
 		current = served
 	}
 	if decide.Same(current, s.Target) {
-		return []DiffLine{{Label: "metadata.managedFields"}}
+		return []DiffLine{{Label: "metadata." + model.ManagersField}}
 	}
 	return describe(p.masker.Differences(s.Key, current, s.Target))
 }

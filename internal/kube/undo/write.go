@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -56,7 +56,7 @@ func (r *pass) revert(ctx context.Context, o *outcome) error {
 		if len(entries) == 0 {
 			entries = []any{map[string]any{}} // an empty list would leave them unchanged
 		}
-		nested.Map(current, "metadata")["managedFields"] = entries
+		model.SetEntries(current, entries)
 		_, err := r.api.Write(ctx, http.MethodPut, path, current)
 		return err
 	})
@@ -143,9 +143,9 @@ func (r *pass) acceptedPart(ctx context.Context, s *decide.Step, path string, cu
 // put writes an object, whose UID and resource version are preconditions.
 func put(ctx context.Context, api *apply.API, path string, target map[string]any) (map[string]any, error) {
 	target = nested.Clone(target)
-	entries := slices.DeleteFunc(writers.Entries(target), func(entry any) bool { return nested.String(entry, "manager") == decide.FieldManager })
+	entries := slices.DeleteFunc(model.Entries(target), func(entry any) bool { return model.Manager(entry) == decide.FieldManager })
 	// Without the marker, a write that only removes fields would have no manager.
-	nested.Map(target, "metadata")["managedFields"] = append(entries, apply.Marker(decide.FieldManager, target["apiVersion"]))
+	model.SetEntries(target, append(entries, apply.Marker(decide.FieldManager, target["apiVersion"])))
 	return api.Write(ctx, http.MethodPut, path, target)
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // Change is what happened from one version of an object to the next.
@@ -113,9 +114,9 @@ type entry struct {
 
 func entries(fields map[string]any) map[string]entry {
 	all := make(map[string]entry)
-	for _, item := range nested.List(fields, "metadata", "managedFields") {
+	for _, item := range model.Entries(fields) {
 		m := nested.Map(item)
-		e := entry{manager: nested.String(m, "manager"), at: timeOf(m["time"]), fields: nested.Map(m, "fieldsV1")}
+		e := entry{manager: model.Manager(m), at: timeOf(m["time"]), fields: model.FieldSet(m)}
 		e.id = fmt.Sprintf("%q %q %q %q", e.manager, nested.String(m, "operation"), nested.String(m, "apiVersion"), nested.String(m, "subresource"))
 		if e.manager != "" {
 			all[e.id] = e
@@ -175,7 +176,7 @@ func (e entry) has(path []step) bool {
 	}
 	for key := range fields {
 		// Had the manager changed the members of this set or list, its entry would differ. Nobody owns their order.
-		if strings.HasPrefix(key, "v:") || strings.HasPrefix(key, "k:") {
+		if model.IsItemKey(key) {
 			return false
 		}
 	}
@@ -196,7 +197,7 @@ func (s step) keyIn(fields map[string]any) string {
 }
 
 // ignoredPaths are fields that kube-apiserver sets at each change.
-var ignoredPaths = []string{"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"}
+var ignoredPaths = []string{"metadata." + model.ManagersField, "metadata.resourceVersion", "metadata.generation"}
 
 // Compare returns the fields in which two objects differ.
 func Compare(before, after map[string]any) []Field {

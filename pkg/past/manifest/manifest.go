@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -194,9 +195,9 @@ func (m *Maker) cleanMetadata(metadata map[string]any) {
 	if metadata["deletionTimestamp"] != nil { // a deletion adds these; before that, they are the author's deletion policy
 		filter(metadata, "finalizers", func(item any) bool { return item != "foregroundDeletion" && item != "orphan" })
 	}
-	remove(metadata, "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", "managedFields",
+	remove(metadata, "uid", "resourceVersion", "generation", "creationTimestamp", "selfLink", model.ManagersField,
 		"deletionTimestamp", "deletionGracePeriodSeconds")
-	filter(metadata, "ownerReferences", func(item any) bool {
+	filter(metadata, model.OwnersField, func(item any) bool {
 		text := func(name string) string { return nested.String(item, name) }
 		return m.Lives != nil && m.Lives(Owner{text("apiVersion"), text("kind"), text("name"), text("uid")})
 	})
@@ -290,15 +291,15 @@ func portKey(port map[string]any) string {
 
 // isManaged reports whether a client set a field, rather than the API server.
 func isManaged(o object.Object, path ...string) bool {
-	return slices.ContainsFunc(nested.List(o.Fields, "metadata", "managedFields"), func(entry any) bool {
-		return nested.Map(nested.Map(entry, "fieldsV1"), path...) != nil
+	return slices.ContainsFunc(model.Entries(o.Fields), func(entry any) bool {
+		return model.FieldSet(entry, path...) != nil
 	})
 }
 
 // untracked reports whether an object lacks managedFields. Updates never add them to an object
 // from before Kubernetes 1.18, or to one whose entries were cleared.
 func untracked(o object.Object) bool {
-	return len(nested.List(o.Fields, "metadata", "managedFields")) == 0
+	return len(model.Entries(o.Fields)) == 0
 }
 
 // cleanPod removes what the scheduler and admission have added. They add it again, and

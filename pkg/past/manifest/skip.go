@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -31,28 +32,6 @@ func groupOf(apiVersion string) string {
 	return ""
 }
 
-// recreatedBy lists, for each kind, the owners whose controllers are known to recreate it.
-// Any other owned object may hold irreplaceable data, such as a generated password.
-var recreatedBy = map[string][]string{
-	"Pod":                   {"apps/ReplicaSet", "apps/StatefulSet", "apps/DaemonSet", "batch/Job", "/ReplicationController", "extensions/ReplicaSet", "extensions/DaemonSet"},
-	"ReplicaSet":            {"apps/Deployment", "extensions/Deployment", "argoproj.io/Rollout"},
-	"ReplicationController": {"apps.openshift.io/DeploymentConfig"},
-	"ControllerRevision":    {"apps/StatefulSet", "apps/DaemonSet"},
-	"Job":                   {"batch/CronJob"},
-	"PersistentVolumeClaim": {"/Pod"},
-	"ResourceClaim":         {"/Pod", "scheduling.k8s.io/PodGroup"},
-	"Workload":              {"batch/Job", "apps/Deployment"},
-	"PodGroup":              {"batch/Job", "apps/ReplicaSet"},
-}
-
-// managedByLabel lists the kinds whose controllers mark them with a label, and its values.
-var managedByLabel = map[string][]string{
-	"Endpoints":     {"endpoints.kubernetes.io/managed-by", "endpoint-controller"},
-	"EndpointSlice": {"endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"},
-	"IPAddress":     {"ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"},
-	"APIService":    {"kube-aggregator.kubernetes.io/automanaged", "true", "onstart"},
-}
-
 // requests lists the kinds that are approved according to who created them. A copy also lacks
 // the status that records a denial.
 var requests = []string{
@@ -68,14 +47,14 @@ func (m *Maker) skipReason(o object.Object) string {
 		}
 		m.selecting[id] = len(nested.Map(o.Fields, "spec", "selector")) > 0 && nested.String(o.Fields, "spec", "type") != "ExternalName"
 	}
-	label := managedByLabel[kind]
+	label := model.Builtin(kind).ManagedBy
 	if _, seen := m.selecting[id]; seen && kind == "Endpoints" || kind == "EndpointSlice" && m.abandoned(o) {
 		label = nil // the controller's label outlives the service's selector
 	}
 	switch {
 	case slices.Contains(requests, groupOf(o.APIVersion())+"/"+o.Kind()):
 		return Requested
-	case slices.Contains([]string{"Event", "Lease", "LeaseCandidate"}, kind):
+	case model.Builtin(kind).Momentary:
 		return Momentary
 	case finished(o, kind):
 		return Ended
@@ -99,15 +78,16 @@ func (m *Maker) skipReason(o object.Object) string {
 func (m *Maker) abandoned(slice object.Object) bool {
 	service := nested.String(slice.Fields, "metadata", "labels", "kubernetes.io/service-name")
 	selects, seen := m.selecting[slice.Namespace()+"/"+service]
-	owners := nested.List(slice.Fields, "metadata", "ownerReferences")
+	owners := model.Owners(slice.Fields)
 	return !selects && (len(owners) == 0 || seen && nested.String(owners[0], "kind") == "Service")
 }
 
 // controlled reports whether the controller of the object's owner recreates it.
 func (m *Maker) controlled(o object.Object, kind string) bool {
 	annotations := nested.Map(o.Fields, "metadata", "annotations")
-	for _, owner := range nested.List(o.Fields, "metadata", "ownerReferences") {
-		if !nested.Get[bool](owner, "controller") || !slices.Contains(recreatedBy[kind], groupOf(nested.String(owner, "apiVersion"))+"/"+nested.String(owner, "kind")) {
+	for _, owner := range model.Owners(o.Fields) {
+		ownerKind := groupOf(nested.String(owner, "apiVersion")) + "/" + nested.String(owner, "kind")
+		if !nested.Get[bool](owner, "controller") || !slices.Contains(model.Builtin(kind).RecreatedBy, ownerKind) {
 			continue
 		}
 		if m.Holds != nil && m.Holds(nested.String(owner, "uid")) {

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 const (
@@ -130,9 +131,7 @@ const (
 	definitionKind = "CustomResourceDefinition"
 )
 
-func (w *Write) isContainer() bool {
-	return w.resource.Kind == namespaceKind || w.resource.Kind == definitionKind
-}
+func (w *Write) isContainer() bool { return model.Builtin(w.resource.Kind).Container }
 
 func (w *Write) isRecord() bool { return w.record != helm.Release{} }
 

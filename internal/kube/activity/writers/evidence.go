@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // A writer keeps rewriting an object if it edits it this often in a row, without a longer pause.
@@ -61,8 +61,8 @@ func (e *Evidence) add(v Verdict) {
 
 // AddObject notes who has written the status of an object, or holds it as a Lease.
 func (e *Evidence) AddObject(title string, fields map[string]any) {
-	for _, entry := range Entries(fields) {
-		name, spec := nested.String(entry, "manager"), nested.Map(entry, "fieldsV1", "f:spec")
+	for _, entry := range model.Entries(fields) {
+		name, spec := model.Manager(entry), model.FieldSet(entry, "f:spec")
 		switch {
 		case hasStatus(entry):
 			e.add(Verdict{name, WritesStatus, title})

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -34,12 +35,12 @@ const K0sStack = "k0s.k0sproject.io/stack"
 
 // NewSubject describes an object by some of its versions, which may be nil.
 func NewSubject(key, title string, r object.Resource, versions ...map[string]any) *Subject {
-	s := &Subject{Key: key, Title: title, custom: IsCustom(r), runtime: isRuntime(r)}
-	s.irreplaceable = slices.Contains([]string{"Secret", "PersistentVolumeClaim", "PersistentVolume", "Namespace", "CustomResourceDefinition"}, r.Kind)
+	s := &Subject{Key: key, Title: title, custom: IsCustom(r), runtime: model.KindOf(r.Group, r.Name, r.Kind).Runtime}
+	s.irreplaceable = model.Builtin(r.Kind).Irreplaceable
 	for _, fields := range versions {
 		s.Managers = append(s.Managers, Managers(fields)...)
-		s.owned = s.owned || IsOwned(fields)
-		for _, entry := range Entries(fields) {
+		s.owned = s.owned || model.IsOwned(fields)
+		for _, entry := range model.Entries(fields) {
 			s.addManager(entry)
 		}
 	}
@@ -47,14 +48,14 @@ func NewSubject(key, title string, r object.Resource, versions ...map[string]any
 }
 
 func (s *Subject) addManager(entry any) {
-	name, metadata := nested.String(entry, "manager"), nested.Map(entry, "fieldsV1", "f:metadata")
+	name, metadata := model.Manager(entry), model.FieldSet(entry, "f:metadata")
 	holds := func(mark string) bool {
 		return nested.Map(metadata, "f:annotations", "f:"+mark) != nil || nested.Map(metadata, "f:labels", "f:"+mark) != nil
 	}
 	if hasStatus(entry) {
 		s.statusWriters = append(s.statusWriters, name)
 	}
-	if metadata["f:ownerReferences"] != nil {
+	if metadata[model.FieldKey+model.OwnersField] != nil {
 		s.adopters = append(s.adopters, name)
 	}
 	if slices.ContainsFunc(deployMarks, holds) {
@@ -62,24 +63,21 @@ func (s *Subject) addManager(entry any) {
 	}
 }
 
-// Entries returns the entries of an object's managedFields.
-func Entries(fields map[string]any) []any { return nested.List(fields, "metadata", "managedFields") }
-
 // hasStatus also covers custom resources without the subresource. Generated manifests often have an empty status.
 func hasStatus(entry any) bool {
-	return nested.String(entry, "subresource") == "status" || len(nested.Map(entry, "fieldsV1", "f:status")) > 0
+	return model.OfStatus(entry) || len(model.FieldSet(entry, "f:status")) > 0
 }
 
 // IsMarker reports whether an entry of managedFields only records that keelson has restored the object.
 func IsMarker(entry any) bool {
-	return strings.HasPrefix(nested.String(entry, "manager"), "keelson-") && nested.String(entry, "operation") == "Apply"
+	return strings.HasPrefix(model.Manager(entry), "keelson-") && nested.String(entry, "operation") == "Apply"
 }
 
 // Managers returns the field managers of an object, except those of its status and keelson's markers.
 func Managers(fields map[string]any) (names []string) {
-	for _, entry := range Entries(fields) {
-		if nested.String(entry, "subresource") != "status" && !IsMarker(entry) {
-			names = append(names, nested.String(entry, "manager"))
+	for _, entry := range model.Entries(fields) {
+		if !model.OfStatus(entry) && !IsMarker(entry) {
+			names = append(names, model.Manager(entry))
 		}
 	}
 	return names
@@ -88,29 +86,12 @@ func Managers(fields map[string]any) (names []string) {
 // IsCustom reports whether a resource is not built into Kubernetes.
 func IsCustom(r object.Resource) bool { return r.Kind == "" && r.Name != "" }
 
-// IsOwned reports whether an object belongs to a controller, a pod or a node.
-func IsOwned(fields map[string]any) bool {
-	return slices.ContainsFunc(nested.List(fields, "metadata", "ownerReferences"), func(ref any) bool {
-		return nested.Get[bool](ref, "controller") || slices.Contains([]string{"Pod", "Node"}, nested.String(ref, "kind"))
-	})
-}
-
-// isRuntime reports whether a resource records what runs where, so that an old version is simply wrong.
-func isRuntime(r object.Resource) bool {
-	if r.Group == "crd.projectcalico.org" {
-		return slices.Contains([]string{"ipamblocks", "ipamhandles", "blockaffinities"}, r.Name)
-	}
-	return slices.Contains([]string{
-		"Event", "Lease", "LeaseCandidate", "Node", "CSINode", "CSIStorageCapacity", "VolumeAttachment", "IPAddress", "ResourceSlice", "StorageVersion",
-	}, r.Kind)
-}
-
 var controlPlanes = []string{"kube-apiserver", "kube-controller-manager", "k3s", "kubelite"}
 
 // IsTurnover reports whether Kubernetes replaces an object routinely. fields is nil if they are unknown.
 // The history's index marks the most frequent of these objects, so that they need not be read.
 func IsTurnover(r object.Resource, fields map[string]any) bool {
-	if isRuntime(r) {
+	if model.KindOf(r.Group, r.Name, r.Kind).Runtime {
 		return r.Kind != "Node"
 	}
 	if fields == nil {
@@ -120,5 +101,5 @@ func IsTurnover(r object.Resource, fields map[string]any) bool {
 		return true // before Kubernetes 1.33, no label marks those of a Service
 	}
 	_, left := new(manifest.Maker).Make(object.Object{Fields: fields})
-	return left != "" && (left != manifest.Ended || IsOwned(fields)) // any pod looks finished when it is deleted
+	return left != "" && (left != manifest.Ended || model.IsOwned(fields)) // any pod looks finished when it is deleted
 }

@@ -7,21 +7,16 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
-
-func volumeOf(claim map[string]any) string { return nested.String(claim, "spec", "volumeName") }
-
-func retained(volume map[string]any) bool {
-	return nested.String(volume, "spec", reclaimPolicy) == "Retain"
-}
 
 // retain returns the command that makes a volume outlive its claim, if it needs one.
 func (d *decider) retain(name string) []Command {
 	volume := d.find("persistentvolumes", "", name)
-	if volume == nil || retained(volume.Fields) {
+	if volume == nil || model.Retained(volume.Fields) {
 		return nil
 	}
-	return []Command{volume.patch(`{"spec":{"` + reclaimPolicy + `":"Retain"}}`)}
+	return []Command{volume.patch(`{"spec":{"` + model.ReclaimPolicyField + `":"Retain"}}`)}
 }
 
 // retainBelow is retain for the claims that are deleted with an owner.
@@ -46,9 +41,9 @@ func (d *decider) stopPods(a *Advice, claim *Object) {
 
 // checkVolume reports a claim that will not have the volume that it had.
 func (d *decider) checkVolume(claim *item) {
-	old := volumeOf(claim.Then.Fields)
+	old := model.VolumeOf(claim.Then.Fields)
 	returns := func(s *Step) bool { return s.Is("PersistentVolume") && s.Name == old }
-	if old == "" || old == volumeOf(claim.Now.Fields) {
+	if old == "" || old == model.VolumeOf(claim.Now.Fields) {
 		return
 	}
 	volume := d.find("persistentvolumes", "", old)
@@ -70,7 +65,7 @@ func (d *decider) checkVolume(claim *item) {
 	case claim.Now.exists():
 		d.leave(LostVolume, claim, "its data is on the volume "+old+", which it does not use")
 		d.plan.Advise(d.swapVolume(claim, volume))
-	case !retained(volume.Fields) && claimedBy(volume) != "":
+	case !model.Retained(volume.Fields) && model.ClaimUID(volume.Fields) != "":
 		d.leave(LostVolume, claim, "its data is on the volume "+old+", which is not retained")
 		d.plan.Advise(Advice{Why: "Retain the volume now, before it is erased", Commands: d.retain(old), Again: true})
 	}
@@ -81,22 +76,20 @@ func reservedFor(volume *Live, claim *Object) bool {
 	return ref["namespace"] == claim.Namespace && ref["name"] == claim.Name
 }
 
-func claimedBy(volume *Live) string { return nested.String(volume.Fields, "spec", "claimRef", "uid") }
-
 // swapVolume says how a replaced claim gets its old volume. The new one is retained, since it may have data by now.
 func (d *decider) swapVolume(claim *item, volume *Live) Advice {
-	a := Advice{Commands: slices.Concat(d.retain(volume.Name), d.retain(volumeOf(claim.Now.Fields)))}
+	a := Advice{Commands: slices.Concat(d.retain(volume.Name), d.retain(model.VolumeOf(claim.Now.Fields)))}
 	if owner := d.replacedOwner(claim); owner != nil {
 		a.Why, a.Again = "To return to the old data and Secrets, delete the new "+owner.Title+", and keep its volumes", true
 		a.Commands = slices.Concat(a.Commands, d.retainBelow(owner.Now.Fields))
 		a.Finally = []Command{owner.kubectl("delete", "--cascade=foreground")}
-		for _, n := range d.Graph.dependents[uidOf(owner.Now.Fields)] {
+		for _, n := range d.Graph.dependents[model.UID(owner.Now.Fields)] {
 			a.Finally = append(a.Finally, d.awaitDeletion(&n.Object))
 		}
 		return a
 	}
 	a.Why = "To return " + claim.Title + " to its old data, replace it and restart its pods; both volumes are kept"
-	if claimedBy(volume) != "" {
+	if model.ClaimUID(volume.Fields) != "" {
 		a.Commands = append(a.Commands, volume.kubectl("patch", "--type=json", "-p", apply.Reservation(volume.Fields)))
 	}
 	deletion, fromTemplate := claim.kubectl("delete"), false
@@ -114,8 +107,8 @@ func (d *decider) swapVolume(claim *item, volume *Live) Advice {
 // replacedOwner returns the owner of a claim if that was created again too, and its deletion would only take along new objects.
 func (d *decider) replacedOwner(claim *item) *item {
 	for _, it := range d.items {
-		owns := func(ref any) bool { return nested.String(ref, "uid") == uidOf(it.Now.Fields) }
-		if !it.wanted() || !it.Replaced() || !slices.ContainsFunc(ownersOf(claim.Now.Fields), owns) {
+		owns := func(ref any) bool { return nested.String(ref, "uid") == model.UID(it.Now.Fields) }
+		if !it.wanted() || !it.Replaced() || !slices.ContainsFunc(model.Owners(claim.Now.Fields), owns) {
 			continue
 		}
 		risky := func(n *node) bool { return n.created <= d.Revision || n.precious && !n.Is("PersistentVolumeClaim") }

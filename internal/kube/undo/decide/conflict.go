@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // findConflict handles the edits that other people have made after the first requested one.
@@ -37,14 +38,14 @@ func (it *item) keepLater(later []Edit) bool {
 	if !it.commutes(between, it.Now) {
 		return false
 	}
-	fields := Path{"metadata", "managedFields"}.replace(merge(it.Then.Fields, from, to), it.managersWith(later))
+	fields := Path{"metadata", model.ManagersField}.replace(merge(it.Then.Fields, from, to), it.managersWith(later))
 	it.Then.Fields = nested.Map(fields)
 	return true
 }
 
 // commutes reports whether the changes up to one version of an object are independent of those from there to a later one.
 func (it *item) commutes(between, later State) bool {
-	if it.Then.Fields == nil || later.Fields == nil || uidOf(between.Fields) != uidOf(later.Fields) {
+	if it.Then.Fields == nil || later.Fields == nil || model.UID(between.Fields) != model.UID(later.Fields) {
 		return false
 	}
 	then, from, to := it.view(it.Then.Fields), it.view(between.Fields), it.view(later.Fields)
@@ -54,11 +55,11 @@ func (it *item) commutes(between, later State) bool {
 // managersWith returns the earlier managedFields, with the current entries of those who have made the later edits.
 func (it *item) managersWith(later []Edit) []any {
 	isLater := func(entry any) bool {
-		name := nested.String(entry, "manager")
+		name := model.Manager(entry)
 		return name != FieldManager && slices.ContainsFunc(later, func(e Edit) bool { return slices.Equal(e.By, []string{name}) })
 	}
-	entries := slices.DeleteFunc(slices.Clone(writers.Entries(it.Then.Fields)), isLater)
-	for _, entry := range writers.Entries(it.Now.Fields) {
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(it.Then.Fields)), isLater)
+	for _, entry := range model.Entries(it.Now.Fields) {
 		if isLater(entry) {
 			entries = append(entries, entry)
 		}

@@ -5,29 +5,18 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
-const (
-	reclaimPolicy   = "persistentVolumeReclaimPolicy"
-	retentionPolicy = "persistentVolumeClaimRetentionPolicy"
-)
-
-// holdsData reports whether deleting an object of the resource destroys more than the history can restore.
-func holdsData(r object.Resource) bool {
-	snapshot := strings.HasSuffix(r.Group, "snapshot.storage.k8s.io") && !strings.HasSuffix(r.Name, "classes")
-	return snapshot || slices.Contains([]string{"PersistentVolumeClaim", "PersistentVolume", "Namespace", "CustomResourceDefinition"}, r.Kind)
-}
-
 // lossOf says how deleting an object can destroy data, apart from its dependents; "" if it cannot.
 func lossOf(o *Object, fields map[string]any) string {
-	switch finalizers := nested.List(fields, "metadata", "finalizers"); {
-	case holdsData(o.Resource):
+	switch finalizers := model.Finalizers(fields); {
+	case o.holdsData():
 		return "it may hold data"
 	case o.Is("Node"):
 		return "its pods would be deleted"
-	case o.Is("StatefulSet") && deletesClaims(fields, "whenDeleted"):
+	case o.Is("StatefulSet") && model.DeletesClaims(fields, "whenDeleted"):
 		return "its retention policy deletes its claims"
 	case o.custom() && len(finalizers) > 0:
 		return "its finalizer " + nested.String(finalizers[0]) + " may destroy what it manages"
@@ -35,10 +24,6 @@ func lossOf(o *Object, fields map[string]any) string {
 		return "its chart asks to keep it"
 	}
 	return ""
-}
-
-func deletesClaims(set map[string]any, when string) bool {
-	return nested.String(set, "spec", retentionPolicy, when) == "Delete" && len(nested.List(set, "spec", "volumeClaimTemplates")) > 0
 }
 
 // Loss says why a step must not delete the current object after all; "" if it may.
@@ -68,7 +53,7 @@ func (d *decider) gainedClaim(it *item) *node {
 	if !it.custom() || d.includes(Data) {
 		return nil
 	}
-	return d.Graph.dependent(it.Now.Fields, func(n *node) bool { return holdsData(n.Resource) && !n.turnover && n.created > d.Revision })
+	return d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.holdsData() && !n.turnover && n.created > d.Revision })
 }
 
 // keepDependencies spares what the objects that stay for their data still need, such as a database's password.
@@ -103,7 +88,7 @@ func (it *item) mayNeed(other *Object) bool {
 	}
 	switch other.Resource.Kind {
 	case "NetworkPolicy":
-		return it.Namespace != "" && !holdsData(it.Resource)
+		return it.Namespace != "" && !it.holdsData()
 	case "Secret", "ConfigMap", "ServiceAccount", "Service", "StorageClass", "PriorityClass":
 		return !it.Is("CustomResourceDefinition") && strings.Contains(ValueText(spec), ":"+ValueText(other.Name))
 	}
@@ -125,14 +110,14 @@ func (r *reversion) protectData(o *Object) {
 	case "PersistentVolume":
 		keep("spec", "claimRef")
 		keep("spec", "capacity")
-		keepPolicy("spec", reclaimPolicy)
+		keepPolicy("spec", model.ReclaimPolicyField)
 	case "PersistentVolumeClaim":
 		keep("spec", "resources")
 	case "StatefulSet":
 		keep("spec", "volumeClaimTemplates")
-		keepPolicy("spec", retentionPolicy, "whenDeleted")
-		keepPolicy("spec", retentionPolicy, "whenScaled")
-		if !deletesClaims(r.target, "whenScaled") {
+		keepPolicy("spec", model.RetentionPolicyField, "whenDeleted")
+		keepPolicy("spec", model.RetentionPolicyField, "whenScaled")
+		if !model.DeletesClaims(r.target, "whenScaled") {
 			break
 		}
 		keep("spec", "ordinals")

@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -41,7 +42,7 @@ func (d *decider) decide(it *item) {
 
 func (d *decider) decideNew(it *item) {
 	reason := it.reasonToLeave(writers.Created, it.creators())
-	if reason == Controlled && holdsData(it.Resource) && !writers.IsOwned(it.Now.Fields) {
+	if reason == Controlled && it.holdsData() && !model.IsOwned(it.Now.Fields) {
 		reason = "" // such as the claim of a StatefulSet: it stays for its data
 	}
 	if reason == "" {

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -69,7 +69,13 @@ func (o *Object) resourceName() string {
 }
 
 // IsWorkload reports whether the object keeps a program running.
-func (o *Object) IsWorkload() bool { return o.Is("Deployment", "StatefulSet", "DaemonSet", "Pod") }
+func (o *Object) IsWorkload() bool { return o.kind().Workload }
+
+func (o *Object) holdsData() bool { return o.kind().HoldsData }
+
+func (o *Object) kind() model.Kind {
+	return model.KindOf(o.Resource.Group, o.Resource.Name, o.Resource.Kind)
+}
 
 // State is an object at one moment.
 type State struct {
@@ -140,7 +146,7 @@ func (c *Change) Differs() bool {
 
 // Replaced reports whether the object was deleted and created again.
 func (c *Change) Replaced() bool {
-	return c.Then.Fields != nil && c.Now.Fields != nil && uidOf(c.Then.Fields) != uidOf(c.Now.Fields)
+	return c.Then.Fields != nil && c.Now.Fields != nil && model.UID(c.Then.Fields) != model.UID(c.Now.Fields)
 }
 
 // Missing reports whether the earlier object is gone, or was recreated by a run that may not have finished.
@@ -148,8 +154,8 @@ func (c *Change) Missing() bool {
 	if !c.Now.exists() {
 		return c.Then.exists()
 	}
-	restored := func(entry any) bool { return nested.String(entry, "manager") == apply.FieldManager }
-	return c.Replaced() && !c.Now.Terminating() && slices.ContainsFunc(writers.Entries(c.Now.Fields), restored)
+	restored := func(entry any) bool { return model.Manager(entry) == apply.FieldManager }
+	return c.Replaced() && !c.Now.Terminating() && slices.ContainsFunc(model.Entries(c.Now.Fields), restored)
 }
 
 // Moved reports whether the object is stored in another API version than it was.
@@ -164,15 +170,4 @@ func (c *Change) going() bool { return !c.Now.exists() || c.Now.Terminating() }
 func (c *Change) err() error { return cmp.Or(c.Then.Err, c.Now.Err) }
 
 // runsOnce reports whether the earlier object was a task, which may have finished since.
-func (c *Change) runsOnce() bool {
-	return c.Is("Job") || c.Is("Pod") && slices.Contains([]string{"Never", "OnFailure"}, nested.String(c.Then.Fields, "spec", "restartPolicy"))
-}
-
-func uidOf(fields map[string]any) string { return nested.String(fields, "metadata", "uid") }
-
-func ownersOf(fields map[string]any) []any { return nested.List(fields, "metadata", "ownerReferences") }
-
-// markOf returns an annotation or else a label.
-func markOf(fields map[string]any, name string) string {
-	return cmp.Or(nested.String(fields, "metadata", "annotations", name), nested.String(fields, "metadata", "labels", name))
-}
+func (c *Change) runsOnce() bool { return model.RunsOnce(c.Resource.Kind, c.Then.Fields) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
@@ -15,7 +16,7 @@ func (o *Live) PendingFinalizers() (names []string) {
 	if !o.Terminating() {
 		return nil
 	}
-	for _, finalizer := range nested.List(o.Fields, "metadata", "finalizers") {
+	for _, finalizer := range model.Finalizers(o.Fields) {
 		name := nested.String(finalizer)
 		builtin := !o.custom() && (strings.Contains(name, "kubernetes.io") || strings.Contains(name, ".k8s.io"))
 		if !builtin && name != "foregroundDeletion" && name != "orphan" {
@@ -150,7 +151,7 @@ func (d *decider) adviseOnDeletions() {
 			retain = append(retain, d.retain(it.Name)...)
 			continue // it stays as long as its claim does
 		case "PersistentVolumeClaim":
-			retain = append(retain, d.retain(volumeOf(it.Now.Fields))...)
+			retain = append(retain, d.retain(model.VolumeOf(it.Now.Fields))...)
 			d.stopPods(&stop, &it.Object)
 		}
 		wait = append(wait, d.awaitDeletion(&it.Object))
@@ -171,7 +172,7 @@ func (it *item) waitsFor(o *Live) bool {
 // withoutFinalizers returns the command that removes the pending finalizers. Those of Kubernetes stay.
 func (o *Live) withoutFinalizers() Command {
 	pending := o.PendingFinalizers()
-	rest := slices.DeleteFunc(slices.Clone(nested.List(o.Fields, "metadata", "finalizers")), func(name any) bool {
+	rest := slices.DeleteFunc(slices.Clone(model.Finalizers(o.Fields)), func(name any) bool {
 		return slices.Contains(pending, nested.String(name))
 	})
 	return o.patch(`{"metadata":{"finalizers":` + ValueText(rest) + `}}`)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -36,7 +37,7 @@ func (s *Step) Phase() Phase {
 		return Recreating
 	case s.Resource.Group == AdmissionGroup:
 		return admitting
-	case s.Action == Delete && holdsData(s.Resource):
+	case s.Action == Delete && s.holdsData():
 		return destroying
 	case s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
 		return unblocking
@@ -99,7 +100,7 @@ func refusalSigns(o *Object, fields map[string]any) (signs []string) {
 		return []string{"quota: " + o.Name}
 	case o.Is("LimitRange"):
 		return []string{" usage per ", " ratio per "}
-	case o.Is("Namespace") && markOf(fields, "pod-security.kubernetes.io/enforce") != "":
+	case o.Is("Namespace") && model.Mark(fields, "pod-security.kubernetes.io/enforce") != "":
 		return []string{"violates PodSecurity"}
 	case o.custom() && policyResource.MatchString(o.resourceName()):
 		return []string{o.Name}

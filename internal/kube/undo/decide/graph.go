@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // Graph has the references among the current objects, without their fields. Its zero value is empty.
@@ -32,23 +33,23 @@ func (g *Graph) Add(o *Live) {
 		g.byUID, g.dependents, g.mounts = make(map[string]*node), make(map[string][]*node), make(map[[2]string][]*node)
 	}
 	if o.Fields == nil {
-		if holdsData(o.Resource) || o.custom() {
+		if o.holdsData() || o.custom() {
 			g.unreadable = o.Title
 		}
 		return
 	}
 	protected, _ := protection(o.Fields)
-	n := &node{Object: o.Object, uid: uidOf(o.Fields), created: o.Created, precious: lossOf(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
+	n := &node{Object: o.Object, uid: model.UID(o.Fields), created: o.Created, precious: lossOf(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
 	g.byUID[n.uid] = n
-	for _, ref := range ownersOf(o.Fields) {
+	for _, ref := range model.Owners(o.Fields) {
 		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)
 		g.dependents[n.owner] = append(g.dependents[n.owner], n)
 	}
 	switch o.Resource.Kind {
 	case "PersistentVolumeClaim":
-		n.volume = volumeOf(o.Fields)
+		n.volume = model.VolumeOf(o.Fields)
 	case "StatefulSet":
-		if n.owner == "" && !deletesClaims(o.Fields, "whenScaled") {
+		if n.owner == "" && !model.DeletesClaims(o.Fields, "whenScaled") {
 			n.replicas = nested.Get[int64](o.Fields, "spec", "replicas")
 		}
 	case "Pod":
@@ -66,7 +67,7 @@ func (g *Graph) podsOf(claim *Object) []*node {
 // below returns the objects that the garbage collector may delete with an owner.
 func (g *Graph) below(owner map[string]any) (all []*node) {
 	seen := make(map[*node]bool) // references can form a cycle
-	for queue := slices.Clone(g.dependents[uidOf(owner)]); len(queue) > 0; queue = queue[1:] {
+	for queue := slices.Clone(g.dependents[model.UID(owner)]); len(queue) > 0; queue = queue[1:] {
 		if n := queue[0]; !seen[n] {
 			seen[n] = true
 			all = append(all, n)

@@ -1,13 +1,12 @@
 package decide
 
 import (
-	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // FieldManager is the manager of undo's own writes.
@@ -21,20 +20,18 @@ type holder struct {
 
 type holders []holder
 
-func ofStatus(entry any) bool { return nested.String(entry, "subresource") == "status" }
-
 // reasonForEntry is reasonToLeave for the fields in an entry of managedFields.
 func (it *item) reasonForEntry(entry any) Reason {
-	if ofStatus(entry) && !it.request.includes(Controlled) { // a write of the status can also set labels
+	if model.OfStatus(entry) && !it.request.includes(Controlled) { // a write of the status can also set labels
 		return Controlled
 	}
-	return it.reasonToLeave(writers.Changed, []string{nested.String(entry, "manager")})
+	return it.reasonToLeave(writers.Changed, []string{model.Manager(entry)})
 }
 
 func (it *item) holders(reasons []Reason, fields map[string]any) (all holders) {
-	for _, entry := range writers.Entries(fields) {
+	for _, entry := range model.Entries(fields) {
 		if !writers.IsMarker(entry) {
-			all = append(all, holder{slices.Contains(reasons, it.reasonForEntry(entry)), nested.Map(entry, "fieldsV1")})
+			all = append(all, holder{slices.Contains(reasons, it.reasonForEntry(entry)), model.FieldSet(entry)})
 		}
 	}
 	return all
@@ -70,9 +67,9 @@ func (it *item) withFieldsOf(reasons []Reason, earlier, now map[string]any) map[
 // kubeletLabels makes a person a holder of the labels with which a node has registered. The kubelet never removes them.
 func kubeletLabels(node map[string]any) (all holders) {
 	labels := Path{"f:metadata", "f:labels"}
-	for _, entry := range writers.Entries(node) {
-		if slices.Contains([]string{"kubelet", "k3s"}, nested.String(entry, "manager")) {
-			all = append(all, holder{fields: nested.Map(labels.replace(nil, labels.in(nested.Map(entry, "fieldsV1"))))})
+	for _, entry := range model.Entries(node) {
+		if slices.Contains([]string{"kubelet", "k3s"}, model.Manager(entry)) {
+			all = append(all, holder{fields: nested.Map(labels.replace(nil, labels.in(model.FieldSet(entry))))})
 		}
 	}
 	return all
@@ -80,30 +77,19 @@ func kubeletLabels(node map[string]any) (all holders) {
 
 // removedBy makes the writer of an edit a holder of the fields that it has removed. managedFields forget them.
 func removedBy(e Edit) (all holders) {
-	for _, entry := range writers.Entries(e.Before.Fields) {
-		fields := nested.Map(entry, "fieldsV1")
-		for _, later := range writers.Entries(e.After.Fields) {
-			fields = subtract(fields, nested.Map(later, "fieldsV1"))
+	for _, entry := range model.Entries(e.Before.Fields) {
+		fields := model.FieldSet(entry)
+		for _, later := range model.Entries(e.After.Fields) {
+			fields = model.Subtract(fields, model.FieldSet(later))
 		}
 		all = append(all, holder{fields: fields})
 	}
 	return all
 }
 
-// subtract returns the fields of one set that another lacks.
-func subtract(set, other map[string]any) map[string]any {
-	rest := make(map[string]any)
-	for key := range set {
-		if part := subtract(nested.Map(set, key), nested.Map(other, key)); other[key] == nil || len(part) > 0 {
-			rest[key] = part
-		}
-	}
-	return rest
-}
-
 // Unchanged reports whether an object differs from the expected one only in fields that undo leaves alone.
 func (it *item) Unchanged(expected, current map[string]any) bool {
-	if uidOf(current) != uidOf(expected) {
+	if model.UID(current) != model.UID(expected) {
 		return false
 	}
 	if VersionOf(current) == VersionOf(expected) { // even if the API server has added defaults
@@ -181,7 +167,7 @@ func (o ownership) revert(then, now any) any {
 // revertItems is revert for a list whose items have keys.
 func (o ownership) revertItems(then, now []any) any {
 	keys := slices.Concat(o.before, o.after).keys("k:")
-	earlier, current := keysOf(then, keys), keysOf(now, keys)
+	earlier, current := model.KeysOf(then, keys), model.KeysOf(now, keys)
 	var items []any
 	for i, key := range earlier {
 		if at := slices.Index(current, key); at >= 0 {
@@ -201,51 +187,28 @@ func (o ownership) revertItems(then, now []any) any {
 	return items
 }
 
-// keysOf returns the key of each item, such as k:{"name":"web"}, or "" if it is not among keys.
-func keysOf(items []any, keys []string) []string {
-	found := make([]string, len(items))
-	for _, key := range keys {
-		var id map[string]any
-		d := json.NewDecoder(strings.NewReader(strings.TrimPrefix(key, "k:")))
-		d.UseNumber()
-		if d.Decode(&id) != nil {
-			continue
-		}
-		for i, item := range items {
-			matches := true
-			for name, value := range id {
-				matches = matches && fmt.Sprint(value) == fmt.Sprint(nested.Map(item)[name])
-			}
-			if matches {
-				found[i] = key
-			}
-		}
-	}
-	return found
-}
-
 // managersChanged reports whether an object that has its earlier values still needs its earlier
 // managers. Unless it is exact, that is so only after an interrupted run.
 func (it *item) managersChanged(exact bool) bool {
 	earlier := writers.Managers(it.Then.Fields)
-	return slices.ContainsFunc(writers.Entries(it.Now.Fields), func(entry any) bool {
-		name := nested.String(entry, "manager")
+	return slices.ContainsFunc(model.Entries(it.Now.Fields), func(entry any) bool {
+		name := model.Manager(entry)
 		return !slices.Contains(earlier, name) && (name == FieldManager || exact && !it.Replaced() && !it.keepsEntry(entry))
 	})
 }
 
 func (it *item) keepsEntry(entry any) bool {
 	if writers.IsMarker(entry) {
-		return nested.String(entry, "manager") != FieldManager
+		return model.Manager(entry) != FieldManager
 	}
-	return ofStatus(entry) || it.reasonForEntry(entry) != ""
+	return model.OfStatus(entry) || it.reasonForEntry(entry) != ""
 }
 
 // Managers returns the managedFields of a reverted object. If undo kept the fields that it has
 // written, server-side apply would conflict with it, and could not remove them.
 func (it *item) Managers(current map[string]any) []any {
-	entries := slices.DeleteFunc(slices.Clone(writers.Entries(it.Then.Fields)), it.keepsEntry)
-	for _, entry := range writers.Entries(current) {
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(it.Then.Fields)), it.keepsEntry)
+	for _, entry := range model.Entries(current) {
 		if it.keepsEntry(entry) {
 			entries = append(entries, entry)
 		}

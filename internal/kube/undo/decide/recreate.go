@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // planRecreation handles the deleted objects.
@@ -40,7 +41,7 @@ func (d *decider) recreate(it *item) {
 		d.refuse(it, it.obstacle)
 	case it.runsOnce() && !d.includes(Jobs):
 		d.leave(Jobs, it, "")
-	case it.Is("PersistentVolume") && !retained(it.last().Fields) && !d.includes(Data):
+	case it.Is("PersistentVolume") && !model.Retained(it.last().Fields) && !d.includes(Data):
 		d.leave(Data, it, "not recreated: its reclaim policy has erased it, or could do so")
 	default:
 		d.add(Recreate, it, it.restored(), credentialNotes(nil, it.Then.Fields)...)
@@ -76,13 +77,13 @@ func (it *item) restored() map[string]any {
 	if !it.custom() && Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
 		return nil
 	}
-	nested.Map(target, "metadata")["managedFields"] = it.Managers(last)
-	return Keep(target, it.Then.Fields, []Path{{"metadata", "ownerReferences"}})
+	model.SetEntries(target, it.Managers(last))
+	return Keep(target, it.Then.Fields, []Path{{"metadata", model.OwnersField}})
 }
 
 // reasonToStayDeleted is empty if an object returns even though none of its owners does.
 func (d *decider) reasonToStayDeleted(it *item) Reason {
-	owners := ownersOf(it.Then.Fields)
+	owners := model.Owners(it.Then.Fields)
 	if reason := it.reasonToLeave(writers.Deleted, nil); reason != "" || len(owners) == 0 || d.includes(Controlled) {
 		return reason
 	}
@@ -98,7 +99,7 @@ func (d *decider) chooseDeleted() map[*item]bool {
 	choose := func(it *item) {
 		chosen[it] = true
 		if it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
-			parents[uidOf(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
+			parents[model.UID(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
 		}
 	}
 	candidates := slices.DeleteFunc(slices.Clone(d.items), func(it *item) bool {
@@ -127,7 +128,7 @@ func (it *item) wentWith(parents map[string]*item) bool {
 		return true
 	}
 	var owners []*item
-	for _, ref := range ownersOf(it.Then.Fields) {
+	for _, ref := range model.Owners(it.Then.Fields) {
 		owners = append(owners, parents[nested.String(ref, "uid")])
 	}
 	if len(owners) > 0 && !slices.ContainsFunc(owners, func(owner *item) bool { return owner != nil }) {

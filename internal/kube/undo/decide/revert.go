@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -43,8 +44,8 @@ func (it *item) revert(now map[string]any) *reversion {
 	if !it.request.includes(Data) {
 		r.protectData(&it.Object)
 	}
-	if !it.Replaced() && !slices.EqualFunc(ownersOf(it.Then.Fields), ownersOf(now), sameName) {
-		r.kept = append(r.kept, kept{Owners, "metadata.ownerReferences"})
+	if !it.Replaced() && !slices.EqualFunc(model.Owners(it.Then.Fields), model.Owners(now), sameName) {
+		r.kept = append(r.kept, kept{Owners, "metadata." + model.OwnersField})
 	}
 	r.target = nested.Clone(r.target)
 	return r
@@ -89,7 +90,7 @@ func (r *reversion) keep(reason Reason, path ...string) {
 
 func (r *reversion) keepFinalizers() {
 	metadata := nested.Map(r.target, "metadata")
-	current, earlier := nested.List(r.now, "metadata", "finalizers"), nested.List(metadata, "finalizers")
+	current, earlier := model.Finalizers(r.now), nested.List(metadata, "finalizers")
 	for _, name := range current {
 		if !slices.Contains(earlier, any(nested.String(name))) {
 			metadata["finalizers"] = append(nested.List(metadata, "finalizers"), name)

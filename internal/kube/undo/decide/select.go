@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
@@ -100,8 +101,8 @@ func (d *decider) findProtectedNamespaces() {
 func Untouched(fields map[string]any, since time.Time) bool {
 	// Keys are rotated with kubectl replace, which rewrites this annotation.
 	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + apply.LastApplied}.replace(nil, map[string]any{}))
-	entries := slices.DeleteFunc(slices.Clone(writers.Entries(fields)), func(entry any) bool { return Same(nested.Map(entry, "fieldsV1"), record) })
-	last := change.Last(map[string]any{"metadata": map[string]any{"managedFields": entries}}).At
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), func(entry any) bool { return Same(model.FieldSet(entry), record) })
+	last := change.Last(model.OnlyEntries(entries)).At
 	return !last.IsZero() && !last.After(since)
 }
 

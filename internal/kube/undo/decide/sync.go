@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // The resources that enforce a repository.
@@ -33,7 +34,7 @@ func SyncOf(fields map[string]any) Sync {
 		changesBack = " manages it, and will change it back unless you suspend the sync or revert the commit"
 		fixFile     = ", and will change it back unless you fix the file"
 	)
-	mark := func(name string) string { return markOf(fields, name) }
+	mark := func(name string) string { return model.Mark(fields, name) }
 	managedBy := func(names ...string) bool { return writers.Names(names).Match(writers.Managers(fields)...) }
 	flux := func(resource, group string) Sync {
 		return Sync{resource, mark(group + "/namespace"), mark(group + "/name"), "Flux" + changesBack}
@@ -64,13 +65,13 @@ func SyncOf(fields map[string]any) Sync {
 func suspension(o *Object, fields map[string]any) []string {
 	automated := []string{"spec", "syncPolicy", "automated"}
 	switch spec := nested.Map(fields, "spec"); {
-	case markOf(fields, "argocd.argoproj.io/skip-reconcile") == "true":
+	case model.Mark(fields, "argocd.argoproj.io/skip-reconcile") == "true":
 		return []string{"metadata", "annotations", "argocd.argoproj.io/skip-reconcile"}
 	case o.resourceName() == applications && (nested.Map(fields, automated...) == nil || nested.Map(fields, automated...)["enabled"] == false):
 		return automated
 	case strings.HasSuffix(o.Resource.Group, ".toolkit.fluxcd.io") && spec["suspend"] == true:
 		return []string{"spec", "suspend"}
-	case markOf(fields, "kustomize.toolkit.fluxcd.io/reconcile") == "disabled":
+	case model.Mark(fields, "kustomize.toolkit.fluxcd.io/reconcile") == "disabled":
 		return []string{"metadata", "annotations", "kustomize.toolkit.fluxcd.io/reconcile"}
 	case o.Resource.Group == "fleet.cattle.io" && spec["paused"] == true:
 		return []string{"spec", "paused"}
@@ -97,7 +98,7 @@ func (d *decider) adviseOnSyncs() {
 			case suspension(&o.Object, o.Fields) != nil:
 			case o.resourceName() == applications:
 				commands = append(commands, o.patch(`{"spec":{"syncPolicy":{"automated":null}}}`))
-				if writers.IsOwned(o.Fields) {
+				if model.IsOwned(o.Fields) {
 					s.Notes = append(s.Notes, "an ApplicationSet may take back the suspension of "+o.Title+": remove syncPolicy.automated from its template")
 				}
 			default:
