@@ -39,6 +39,9 @@ func FieldSet(entry any, keys ...string) map[string]any {
 // OfStatus reports whether an entry is that of the status subresource.
 func OfStatus(entry any) bool { return nested.String(entry, "subresource") == "status" }
 
+// IsFieldKey reports whether a key names a field.
+func IsFieldKey(key string) bool { return strings.HasPrefix(key, FieldKey) }
+
 // IsItemKey reports whether a key names an item of a list or a set.
 func IsItemKey(key string) bool {
 	return strings.HasPrefix(key, ItemKey) || strings.HasPrefix(key, ValueKey)
@@ -55,25 +58,41 @@ func Subtract(set, other map[string]any) map[string]any {
 	return rest
 }
 
-// KeysOf returns the key of each item, such as k:{"name":"web"}, or "" if it is not among keys.
+// KeysOf returns the key of each item, such as k:{"name":"web"} or v:"web". If it is not among keys, an
+// item with fields gets "", and a plain value gets a key that no field set has.
 func KeysOf(items []any, keys []string) []string {
 	found := make([]string, len(items))
+	for i, item := range items {
+		if nested.Map(item) == nil {
+			found[i] = fmt.Sprint("unmanaged:", item)
+		}
+	}
 	for _, key := range keys {
-		var id map[string]any
-		d := json.NewDecoder(strings.NewReader(strings.TrimPrefix(key, ItemKey)))
+		var id any
+		_, text, _ := strings.Cut(key, ":")
+		d := json.NewDecoder(strings.NewReader(text))
 		d.UseNumber()
 		if d.Decode(&id) != nil {
 			continue
 		}
 		for i, item := range items {
-			matches := true
-			for name, value := range id {
-				matches = matches && fmt.Sprint(value) == fmt.Sprint(nested.Map(item)[name])
-			}
-			if matches {
+			if identifies(key, id, item) {
 				found[i] = key
 			}
 		}
 	}
 	return found
+}
+
+// identifies compares texts, because the numbers of a key and of an object have different types.
+func identifies(key string, id, item any) bool {
+	if strings.HasPrefix(key, ValueKey) {
+		return fmt.Sprint(id) == fmt.Sprint(item)
+	}
+	for name, value := range nested.Map(id) {
+		if fmt.Sprint(value) != fmt.Sprint(nested.Map(item)[name]) {
+			return false
+		}
+	}
+	return nested.Map(id) != nil
 }

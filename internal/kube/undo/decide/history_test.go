@@ -153,7 +153,7 @@ func merge(fields, patch map[string]any) {
 	}
 }
 
-// leaves returns the atomic values, by their keys in managedFields, each after a newline.
+// leaves returns the atomic values, by their keys in managedFields, each after a newline. A list named set is one.
 func leaves(at string, value any) map[string]string {
 	all := make(map[string]string)
 	for name, field := range nested.Map(value) {
@@ -162,6 +162,8 @@ func leaves(at string, value any) map[string]string {
 	for _, item := range nested.List(value) {
 		if name := nested.String(item, "name"); name != "" {
 			maps.Copy(all, leaves(fmt.Sprintf("%s\nk:{\"name\":%q}", at, name), item))
+		} else if strings.HasSuffix(at, "f:set") {
+			all[fmt.Sprintf("%s\nv:%q", at, item)] = "member"
 		}
 	}
 	if len(all) == 0 && nested.Map(value) == nil {

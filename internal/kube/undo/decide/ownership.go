@@ -2,7 +2,6 @@ package decide
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
@@ -122,11 +121,11 @@ func (all holders) allStay() bool {
 	return len(all) > 0 && !slices.ContainsFunc(all, func(h holder) bool { return !h.stays })
 }
 
-// keys returns the keys of the value's fields ("f:") or list items ("k:"). An atomic value has none.
-func (all holders) keys(prefix string) (keys []string) {
+// keys returns the keys of the value's fields, or of its items. An atomic value has none.
+func (all holders) keys(matches func(string) bool) (keys []string) {
 	for _, h := range all {
 		for key := range h.fields {
-			if strings.HasPrefix(key, prefix) {
+			if matches(key) {
 				keys = append(keys, key)
 			}
 		}
@@ -152,11 +151,11 @@ func (o ownership) revert(then, now any) any {
 		return now
 	case !both.anyStays(), Same(then, now):
 		return then
-	case mapOrNil(then) && mapOrNil(now) && both.keys("f:") != nil:
+	case mapOrNil(then) && mapOrNil(now) && both.keys(model.IsFieldKey) != nil:
 		return eachField(now, then, func(name string) any {
 			return o.of("f:"+name).revert(nested.Map(then)[name], nested.Map(now)[name])
 		})
-	case both.keys("k:") != nil:
+	case both.keys(model.IsItemKey) != nil:
 		return o.revertItems(nested.List(then), nested.List(now))
 	case o.after.anyStays(), both.allStay() && (now == nil || o.byDefault):
 		return now
@@ -164,9 +163,9 @@ func (o ownership) revert(then, now any) any {
 	return then
 }
 
-// revertItems is revert for a list whose items have keys.
+// revertItems is revert for a set, or a list whose items have keys.
 func (o ownership) revertItems(then, now []any) any {
-	keys := slices.Concat(o.before, o.after).keys("k:")
+	keys := slices.Concat(o.before, o.after).keys(model.IsItemKey)
 	earlier, current := model.KeysOf(then, keys), model.KeysOf(now, keys)
 	var items []any
 	for i, key := range earlier {
