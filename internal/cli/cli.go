@@ -106,10 +106,15 @@ type CompareError struct{ Err error }
 func (e *CompareError) Error() string { return e.Err.Error() }
 func (e *CompareError) Unwrap() error { return e.Err }
 
-// Confirm asks a question, and reports whether the answer is yes. No answer means no.
-func Confirm(in io.Reader, out io.Writer, question string) bool {
+// Confirm asks a question, and reports whether the answer is yes. No answer means no, and so does the end of ctx.
+// A read of a terminal cannot be canceled, so it then lasts until the process exits.
+func Confirm(ctx context.Context, in io.Reader, out io.Writer, question string) bool {
 	fmt.Fprint(out, question, " [y/N] ")
-	answer, _ := bufio.NewReader(in).ReadString('\n')
+	answer, _ := objstore.Await(ctx, func() (string, error) { return bufio.NewReader(in).ReadString('\n') })
+	if ctx.Err() != nil {
+		fmt.Fprintln(out)
+		return false
+	}
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes"
 }

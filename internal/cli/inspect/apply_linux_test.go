@@ -1,6 +1,7 @@
 package inspect_test
 
 import (
+	"bufio"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -97,6 +99,25 @@ func TestUndoAsks(t *testing.T) {
 			t.Errorf("%+v: wrote is %v: %v", tt, wrote.Load(), err)
 		}
 	}
+}
+
+// TestInterruptedQuestion: purge has its own signal handler while it asks.
+func TestInterruptedQuestion(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	s.Set("/password", "old")
+	s.Set("/password", "new")
+	window, tty := openTerminal(t)
+	cmd := clitest.Command(t.TempDir(), "purge", "/password", "--from="+s.Endpoint)
+	cmd.Stdin, cmd.Stderr = tty, tty
+	testaid.Must(t, cmd.Start())
+	defer time.AfterFunc(time.Minute, func() { _, _ = cmd.Process.Kill(), tty.Close() }).Stop()
+	testaid.Must(t, clitest.ErrOf(bufio.NewReader(window).ReadString(']')))
+	testaid.Must(t, cmd.Process.Signal(os.Interrupt))
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != clitest.ExitFailed {
+		t.Errorf("purge ends with %v", err)
+	}
+	prints(t, clitest.ExitOK, "get /password --revision=2 --from="+s.Endpoint, "old")
 }
 
 // terminalWith returns a terminal on which the user has typed a text.

@@ -91,7 +91,7 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Printf(cmd, "Nothing was changed.")
 		return nil
 	}
-	if !o.yes && !cli.Confirm(cmd.InOrStdin(), cmd.OutOrStdout(), "Continue?") {
+	if !o.yes && !cli.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), "Continue?") {
 		return errors.New("nothing was changed: answer y, or add --yes")
 	}
 	ctx, stop := cli.Interruptible(cmd)

@@ -3,8 +3,14 @@
 package modify
 
 import (
+	"context"
+	"errors"
+	"os"
+
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -14,3 +20,20 @@ func Commands(environ []string) []*cobra.Command {
 }
 
 var escape = printable.Line
+
+// canAsk reports whether somebody can see a question, and answer it.
+func canAsk(cmd *cobra.Command) bool {
+	in, ok := cmd.InOrStdin().(*os.File)
+	return ok && cli.IsTerminal(in) && cli.IsTerminal(cmd.ErrOrStderr())
+}
+
+// ask fails unless the user agrees.
+func ask(ctx context.Context, cmd *cobra.Command, question string) error {
+	switch {
+	case !canAsk(cmd):
+		return config.Usagef("nothing was changed: without a terminal, add --yes")
+	case !cli.Confirm(ctx, cmd.InOrStdin(), cmd.ErrOrStderr(), question):
+		return errors.New("canceled: nothing was changed")
+	}
+	return nil
+}

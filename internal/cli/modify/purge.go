@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -100,8 +99,10 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 		cli.Printf(p.cmd, "Dry run: nothing was changed.")
 		return nil
 	}
-	if err := p.confirm(); err != nil {
-		return err
+	if !p.yes {
+		if err := ask(ctx, p.cmd, "This cannot be undone. Continue?"); err != nil {
+			return err
+		}
 	}
 	revision, err := recordPurge(ctx, session, plan.Ranges)
 	if err != nil {
@@ -109,18 +110,6 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 	}
 	cli.Printf(p.cmd, "The purge is recorded at revision %d.", revision)
 	return p.await(ctx, prober.Report, revision)
-}
-
-func (p *purger) confirm() error {
-	in, ok := p.cmd.InOrStdin().(*os.File)
-	switch {
-	case p.yes:
-	case !ok || !cli.IsTerminal(in) || !cli.IsTerminal(p.cmd.ErrOrStderr()):
-		return config.Usagef("nothing was changed: without a terminal, add --yes")
-	case !cli.Confirm(in, p.cmd.ErrOrStderr(), "This cannot be undone. Continue?"):
-		return errors.New("canceled: nothing was changed")
-	}
-	return nil
 }
 
 func recordPurge(ctx context.Context, session *source.Session, ranges []past.Range) (revision int64, err error) {

@@ -95,11 +95,8 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 	case uid != origin:
 		cli.Warnf(cmd, "these objects come from ANOTHER CLUSTER: kube-system has the UID %s in the source, but %s at %s (context %s); "+
 			"--context or --kubeconfig selects the target", escape(origin), escape(uid), escape(api.Server), escape(api.Context))
-		if a.yes || a.dryRun || a.options.Terminal == nil || !cli.IsTerminal(cmd.ErrOrStderr()) {
-			return nil
-		}
-		if !cli.Confirm(a.options.Terminal, cmd.ErrOrStderr(), "Create them there anyway?") {
-			return errors.New("canceled: nothing was changed")
+		if !a.yes && !a.dryRun && canAsk(cmd) {
+			return ask(cmd.Context(), cmd, "Create them there anyway?")
 		}
 	}
 	return nil

@@ -301,14 +301,12 @@ func (u *undoer) print(plan *undo.Plan) {
 
 func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 	target := fmt.Sprintf("the API server %s (context %s)", escape(api.Server), escape(api.Context))
-	switch {
-	case u.yes:
+	if u.yes {
 		cli.Notef(u.cmd, "writing to %s", target)
 		return nil
-	case u.options.Terminal == nil || !cli.IsTerminal(u.cmd.ErrOrStderr()):
-		return config.Usagef("nothing was changed: without a terminal, add --yes")
-	case !cli.Confirm(u.options.Terminal, u.cmd.ErrOrStderr(), "Apply this plan to "+target+"?"):
-		return errors.New("canceled: nothing was changed")
+	}
+	if err := ask(u.cmd.Context(), u.cmd, "Apply this plan to "+target+"?"); err != nil {
+		return err
 	}
 	newer, err := u.plan()
 	if err == nil && !plan.Within(newer) {

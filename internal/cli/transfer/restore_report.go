@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -139,8 +138,7 @@ func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
 	if in, ok := cmd.InOrStdin().(io.Writer); !ok || !cli.IsTerminal(in) {
 		return errors.New("nothing was changed: there is no terminal to ask on, so confirm with --yes")
 	}
-	ask := func() (bool, error) { return cli.Confirm(cmd.InOrStdin(), cmd.ErrOrStderr(), question), nil }
-	if yes, _ := objstore.Await(ctx, ask); !yes {
+	if !cli.Confirm(ctx, cmd.InOrStdin(), cmd.ErrOrStderr(), question) {
 		return errors.New("nothing was changed")
 	}
 	return nil
