@@ -29,6 +29,7 @@ type runReport struct {
 	Outcomes  []objectReport `json:"outcomes"`
 	Warnings  []string       `json:"warnings"`
 	NextSteps []string       `json:"nextSteps"`
+	Options   []string       `json:"options,omitempty"` // commands that can destroy data
 
 	Revert string `json:"revert,omitempty"` // the command that undoes an undo
 	Error  string `json:"error,omitempty"`
@@ -88,6 +89,7 @@ func (r *runReport) addUndo(p *undo.Plan, commands undoCommands) {
 	}
 	r.Warnings = append(r.Warnings, p.Warnings...)
 	r.NextSteps = append(r.NextSteps, commands.script(p.Advice)...)
+	r.Options = commands.script(p.Options)
 }
 
 func (r *runReport) addUndelete(p *undelete.Plan, sum undelete.Result) {

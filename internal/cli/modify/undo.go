@@ -114,7 +114,7 @@ func (u *undoer) run() error {
 	if err != nil {
 		return err
 	}
-	defer u.report.addUndo(plan, u.commands)
+	defer func() { u.report.addUndo(plan, u.commands) }()
 	if connectErr != nil {
 		u.print(plan)
 		return connectErr
@@ -252,6 +252,20 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	u.revert += " --by=" + shellquote.Word(strings.Join(by, ","))
 }
 
+// check replaces the plan if the API server refuses to retain some volumes.
+func (u *undoer) check(ctx context.Context, plan *undo.Plan, api *client.Client) error {
+	if err := plan.Check(ctx, api); err != nil || len(plan.Unretainable) == 0 {
+		return err
+	}
+	u.request.Unretainable = plan.Unretainable
+	reduced, err := u.plan()
+	if err != nil {
+		return err
+	}
+	*plan = *reduced
+	return plan.Check(ctx, api)
+}
+
 // review checks and prints the plan. It fails if the plan must not be applied.
 func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 	if err := checkContextNamespace(u.cmd, api, u.namespaced); err != nil {
@@ -259,7 +273,7 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 	}
 	ctx, stop := cli.Interruptible(u.cmd)
 	defer stop()
-	err := plan.Check(ctx, api)
+	err := u.check(ctx, plan, api)
 	u.print(plan)
 	problems := query.Count(len(plan.Problems), "object", "objects")
 	switch {
@@ -329,6 +343,9 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 		return errors.New("the undo was interrupted; to continue, run:\n  " + u.commands.again)
 	case failed > 0:
 		return fmt.Errorf("%s not taken back in full; fix the causes, and run:\n  %s", query.Count(failed, "object was", "objects were"), u.commands.again)
+	case len(plan.Enforcers) > 0:
+		return fmt.Errorf("the undo will not last: %s will apply the repository again; revert the commit, or take the next steps above",
+			escape(strings.Join(plan.Enforcers, ", ")))
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func PlanLines(plan *undo.Plan, command, flags string, now time.Time) [][]web.Sp
 // planColors has the terminal's colors for the styles of the web UI. An action's name is its style.
 var planColors = map[string]cli.Color{
 	string(decide.Revert): cli.Cyan, string(decide.Recreate): cli.Green, string(decide.Complete): cli.Green, string(decide.Delete): cli.BoldRed,
-	"heading": cli.Bold, "old": cli.Red, "new": cli.Green, "note": cli.Yellow,
+	string(decide.Retain): cli.Green, "heading": cli.Bold, "old": cli.Red, "new": cli.Green, "note": cli.Yellow,
 }
 
 func (p planPrinter) title() string {
@@ -123,6 +123,7 @@ func (p planPrinter) remarks() string {
 	for _, problem := range p.Problems {
 		problems = append(problems, problem.Title+": "+problem.Text+query.DecryptAdvice(problem.Err))
 	}
+	b.WriteString(section("Later, and only if you need to:", p.commands.script(p.Options)))
 	b.WriteString(section("Cannot be taken back:", problems) + p.commands.nextSteps(p.Advice))
 	return b.String()
 }

@@ -84,7 +84,8 @@ func DataInDoubt(volume map[string]any) string {
 		" is free, and may have been erased, replaced or used by another claim; check its contents"
 }
 
-func volumePath(name string) string { return "/api/v1/persistentvolumes/" + url.PathEscape(name) }
+// VolumePath returns the path of a volume in the API.
+func VolumePath(name string) string { return "/api/v1/persistentvolumes/" + url.PathEscape(name) }
 
 // chooseVolume reserves the old volume for a claim that is about to be created, or else
 // removes it from the manifest. It asks the API server, since a backup may be out of date.
@@ -94,7 +95,7 @@ func (r *restorer) chooseVolume(ctx context.Context, claim *Object) error {
 		return nil
 	}
 	return retry(ctx, func(err error) bool { return errors.Is(err, errNotReleased) }, func() error {
-		volume, err := r.get(ctx, volumePath(name))
+		volume, err := r.get(ctx, VolumePath(name))
 		ref := nested.Map(volume, "spec", "claimRef")
 		var lost, advice string
 		switch {
@@ -221,7 +222,7 @@ func (r *restorer) unblockClaim(ctx context.Context, claim *Object) error {
 		return nil
 	}
 	if nested.String(claim.current, "status", "phase") == "Pending" && (current == "" || current == name) {
-		volume, err := r.get(ctx, volumePath(name))
+		volume, err := r.get(ctx, VolumePath(name))
 		if err != nil && client.Code(err) != http.StatusForbidden {
 			return err
 		}
@@ -253,7 +254,7 @@ func (r *restorer) reserve(ctx context.Context, claim *Object, volume map[string
 		return nil
 	}
 	patch := json.RawMessage(Reservation(volume))
-	if _, err := r.Write(ctx, http.MethodPatch, volumePath(name), patch); err != nil {
+	if _, err := r.Write(ctx, http.MethodPatch, VolumePath(name), patch); err != nil {
 		return fmt.Errorf("reserving volume %s: %w", name, err)
 	}
 	r.did(claim, Noted, "given its retained volume "+name)

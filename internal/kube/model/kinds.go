@@ -25,6 +25,7 @@ type Kind struct {
 
 	Workload bool // it keeps a program running
 	RunsOnce bool
+	Settings bool // programs read their settings from it, as from a custom resource
 }
 
 // kinds has the built-in kinds by name, and custom resources as RESOURCE.GROUP.
@@ -51,7 +52,8 @@ var kinds = map[string]Kind{
 	"IPAddress":  {Runtime: true, ManagedBy: []string{"ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"}},
 	"APIService": {ManagedBy: []string{"kube-aggregator.kubernetes.io/automanaged", "true", "onstart"}},
 
-	"Secret":                   {Irreplaceable: true},
+	"ConfigMap":                {Settings: true},
+	"Secret":                   {Irreplaceable: true, Settings: true},
 	"PersistentVolumeClaim":    {Irreplaceable: true, HoldsData: true, RecreatedBy: []string{"/Pod"}},
 	"PersistentVolume":         {Irreplaceable: true, HoldsData: true},
 	"Namespace":                {Irreplaceable: true, HoldsData: true, Container: true},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
@@ -99,6 +100,7 @@ func (o *observer) decode(d *difference) *decide.Change {
 
 func (o *observer) add(c *decide.Change, selected bool) {
 	c.Selected = selected
+	c.Named = slices.ContainsFunc(o.Targets, func(t query.Target) bool { return t.Single() && t.From == c.Key })
 	o.changes[c.Key], o.cluster.Changes = c, append(o.cluster.Changes, c)
 }
 
@@ -240,7 +242,9 @@ func (o *observer) readReleases(ctx context.Context) error {
 func (o *observer) readNearby(ctx context.Context) error {
 	nearby, searched := make(differences), make(map[string]bool)
 	for _, c := range o.changes {
-		if c.Missing() && !c.Routine {
+		if c.IsSync() && c.Then.Version != nil && (c.Missing() || c.Differs()) { // it prunes in any namespace
+			searched[""] = true
+		} else if c.Missing() && !c.Routine {
 			searched[o.scope(c.ContentsIn())] = true
 		}
 	}
@@ -252,7 +256,8 @@ func (o *observer) readNearby(ctx context.Context) error {
 		maps.Copy(nearby, all)
 	}
 	maps.DeleteFunc(nearby, func(_ string, d *difference) bool {
-		return d.earlier == nil || d.latest != nil && d.latest.Created <= o.Revision
+		survives := d.latest != nil && d.latest.Created <= o.Revision && !gitops.IsSync(d.Group())
+		return d.earlier == nil || survives
 	})
 	comesOrGoes := func(c *decide.Change) bool { return c.Then.Version == nil || c.Now.Version == nil }
 	var kinds []string

@@ -51,6 +51,9 @@ func (p *Plan) record(o outcome, gate *decide.Gate) {
 		p.postponed = true
 		o.step.Notes = append(o.step.Notes, "is checked when "+gate.Title+" has been taken back")
 	case o.Result == apply.Failed:
+		if o.step.Action == decide.Retain {
+			p.Unretainable[o.step.Name] = o.explain(o.Err.Error())
+		}
 		p.AdviseOn(o.Err)
 		if !slices.ContainsFunc(p.Problems, func(known decide.Problem) bool { return known.Title == o.Title }) {
 			p.Problems = append(p.Problems, decide.Problem{Object: &o.step.Object, Text: o.explain(o.Err.Error())})

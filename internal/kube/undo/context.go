@@ -1,10 +1,12 @@
 package undo
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
@@ -12,11 +14,12 @@ import (
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// each calls fn with the selected objects at a revision, without their values and field managers.
+// each calls fn with the selected objects at a revision, without their values and most field managers.
 func (o *observer) each(ctx context.Context, s past.Selection, revision int64, fn func(*decide.Live)) error {
 	short := *o.Store
-	short.SkipManaged, s.Thinned = true, true
+	s.Thinned = true
 	return o.Live(ctx, s, revision, func(v *past.Version) error {
+		short.SkipManaged = !bytes.Contains(v.Value, []byte("argocd-controller")) // only its entry makes a common label a link
 		fields := short.Peek(v).Object.Fields
 		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
 		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})
@@ -34,14 +37,6 @@ func (o *observer) readLive(ctx context.Context) error {
 		if c.Routine || len(c.Edits) == 0 {
 			continue
 		}
-		if c.Is("PersistentVolumeClaim") || c.Now.Terminating() || c.MayStartProgram() {
-			wanted["persistentvolumes"] = true
-		}
-		if decide.SyncOf(c.Newest()).Resource != "" {
-			for _, name := range decide.SyncResources {
-				wanted[name] = true
-			}
-		}
 		if c.Moved() {
 			definitions[c.Resource.Name+"."+c.Resource.Group] = true
 		}
@@ -50,7 +45,9 @@ func (o *observer) readLive(ctx context.Context) error {
 	delete(releases, helm.Release{})
 	return o.each(ctx, o.where(func(e *query.Entry) bool {
 		record := helm.RecordOf(e.Namespace, e.Name)
-		return wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
+		runsSyncs := e.Resource.Group == "apps" && gitops.RunBy(e.Name) != ""
+		syncs := runsSyncs || gitops.IsSync(e.Group())
+		return syncs || wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
 	}), 0, o.addLive)
 }
 
@@ -84,7 +81,8 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	return o.each(ctx, rights, 0, add)
 }
 
-// readGraph reads the namespaces in which owners or dependents matter.
+// readGraph reads the namespaces in which owners or dependents matter. From the
+// others, it reads the storage, and the objects that can link a step to it.
 func (o *observer) readGraph(ctx context.Context) error {
 	namespaces := make(map[string]bool)
 	for _, c := range o.changes {
@@ -100,8 +98,24 @@ func (o *observer) readGraph(ctx context.Context) error {
 	for _, live := range o.cluster.Waiting {
 		namespaces[live.Namespace] = true
 	}
-	if len(namespaces) == 0 {
-		return nil
-	}
-	return o.each(ctx, o.where(func(e *query.Entry) bool { return namespaces[""] || namespaces[e.Namespace] }), 0, o.cluster.Graph.Add)
+	near := func(namespace string) bool { return namespaces[""] || namespaces[namespace] }
+	linked := o.selects(func(c *decide.Change) bool {
+		return len(c.Edits) > 0 && (c.Instructs() || c.Is("CustomResourceDefinition"))
+	})
+	needed := o.where(func(e *query.Entry) bool {
+		switch e.Resource.Kind {
+		case "PersistentVolumeClaim", "PersistentVolume":
+			return true
+		case "", "Namespace", "CustomResourceDefinition", "StatefulSet":
+			return linked || near(e.Namespace)
+		}
+		return near(e.Namespace)
+	})
+	return o.each(ctx, needed, 0, func(live *decide.Live) {
+		if near(live.Namespace) {
+			o.cluster.Graph.Add(live)
+		} else {
+			o.cluster.Graph.AddDistant(live)
+		}
+	})
 }

@@ -74,11 +74,8 @@ func (r *pass) each(ctx context.Context, due func(decide.Phase) bool) error {
 		if !due(s.Phase()) || r.done[s] || r.onlyFirst && !s.First {
 			continue
 		}
-		o, take := outcome{Outcome: apply.Outcome{Title: s.Title}, step: s}, r.revert
-		if s.Action == decide.Delete {
-			take = r.delete
-		}
-		err := take(ctx, &o)
+		o := outcome{Outcome: apply.Outcome{Title: s.Title}, step: s}
+		err := r.take(ctx, &o)
 		if err != nil {
 			o.Outcome = apply.Failure(s.Title, err)
 		}
@@ -91,6 +88,28 @@ func (r *pass) each(ctx context.Context, due func(decide.Phase) bool) error {
 	return nil
 }
 
+func (r *pass) take(ctx context.Context, o *outcome) error {
+	switch err := r.checkRetained(o.step); {
+	case err != nil:
+		return err
+	case o.step.Action == decide.Retain:
+		return r.retain(ctx, o)
+	case o.step.Action == decide.Delete:
+		return r.delete(ctx, o)
+	}
+	return r.revert(ctx, o)
+}
+
+// checkRetained fails if a step would endanger a volume.
+func (r *pass) checkRetained(s *decide.Step) error {
+	for _, need := range s.Needs {
+		if !r.dryRun && !r.retained[need] {
+			return errors.New("it was left, because " + need.Title + " is not retained")
+		}
+	}
+	return nil
+}
+
 var errCreated = errors.New("someone has created it since the plan was made")
 
 // recreate also repeats the objects of an earlier pass, which get their owners only now.
@@ -98,7 +117,17 @@ func (r *pass) recreate(ctx context.Context) error {
 	if r.deleted == nil {
 		return nil
 	}
-	plan := r.deleted.Subset(func(title string) bool { return !r.onlyFirst || r.returning[title] == nil || r.returning[title].First })
+	plan := r.deleted.Subset(func(title string) bool {
+		s := r.returning[title]
+		if s == nil {
+			return true
+		}
+		if err := r.checkRetained(s); err != nil {
+			r.add(outcome{Outcome: apply.Failure(title, err), step: s})
+			return false
+		}
+		return !r.onlyFirst || s.First
+	})
 	report := func(o apply.Outcome) {
 		s := r.returning[o.Title]
 		switch {

@@ -17,6 +17,9 @@
 //   - A volume's binding and size, claim templates, any policy Retain, and replicas whose claims would be deleted.
 //   - A CRD that would lose fields, and a custom resource that has gained a claim.
 //   - The deletion of a volume that was not retained.
+//   - A step that endangers a volume which cannot be retained, or after which a sync could delete a new
+//     snapshot or custom resource with finalizers.
+//   - Unless the user names it or its operation, the new labels and annotations of an object with data.
 //
 // # Operators
 //
@@ -51,6 +54,8 @@ type Request struct {
 
 	// Operation, unless it is 0, is the revision of a write whose operation alone goes back. It replaces Revision and By.
 	Operation int64
+
+	Unretainable map[string]string // from an earlier plan
 }
 
 // Plan is a decided plan that can be shown and applied.
@@ -62,6 +67,9 @@ type Plan struct {
 
 	Operation *operations.Operation // nil unless one was requested
 
+	// Unretainable has the volumes that Check could not retain, with the reasons. A plan that knows them leaves the steps that need them.
+	Unretainable map[string]string
+
 	masker     *query.Store            // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
 	returning  map[string]*decide.Step // the objects of deleted, by title
@@ -70,6 +78,8 @@ type Plan struct {
 	// Set by Check.
 	served    map[*decide.Step]map[string]any // the object from which the target was last made
 	postponed bool                            // a gate has refused a step
+
+	retained map[*decide.Step]bool // by Apply
 }
 
 // New makes a plan, which stays valid after the store is closed. The store must have the cluster's current state.
@@ -81,11 +91,12 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	r = o.Request
 	p := &Plan{
 		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &query.Store{Options: store.Options, Prefix: store.Prefix},
-		served: make(map[*decide.Step]map[string]any),
+		served: make(map[*decide.Step]map[string]any), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
 	}
 	p.Newest, _ = store.Revisions()
 	request := &decide.Request{
-		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil, NotBy: r.Exclude, Include: r.Include,
+		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil,
+		NotBy: r.Exclude, Include: r.Include, Unretainable: r.Unretainable,
 	}
 	if p.Plan, err = decide.New(request, &o.cluster); err != nil {
 		return nil, err
@@ -143,11 +154,21 @@ func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request)
 	return nil
 }
 
-// Within reports whether a newer plan still has all steps of p. An object may have come to own a claim, for example.
+// Within reports whether a newer plan still has all steps of p, and retains no further volume.
+// An object may have come to own a claim, for example.
 func (p *Plan) Within(newer *Plan) bool {
-	actions := make(map[string]decide.Action)
-	for _, s := range newer.Steps {
-		actions[s.Title] = s.Action
+	id := func(s *decide.Step) string { return string(s.Action) + " " + s.Title }
+	missing := make(map[string]bool)
+	for _, s := range p.Steps {
+		if s.Action != decide.Complete {
+			missing[id(s)] = true
+		}
 	}
-	return !slices.ContainsFunc(p.Steps, func(s *decide.Step) bool { return s.Action != decide.Complete && actions[s.Title] != s.Action })
+	for _, s := range newer.Steps {
+		if s.Action == decide.Retain && !missing[id(s)] {
+			return false
+		}
+		delete(missing, id(s))
+	}
+	return len(missing) == 0
 }

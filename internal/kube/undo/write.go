@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
@@ -22,6 +23,17 @@ var errChanged = errors.New("someone has changed it since the plan was made")
 
 // maxAttempts limits how often a write is repeated because a controller was faster.
 const maxAttempts = 20
+
+func (r *pass) retain(ctx context.Context, o *outcome) error {
+	api := apply.NewAPI(r.client, writers.VolumeGuard, r.dryRun)
+	api.Await = r.api.Await
+	stored, err := api.Write(ctx, http.MethodPatch, apply.VolumePath(o.step.Name), o.step.RetentionPatch())
+	if err == nil && !model.Retained(stored) {
+		err = errors.New("the API server changes its reclaim policy back")
+	}
+	o.Text, r.retained[o.step] = "retained", err == nil && !r.dryRun
+	return err
+}
 
 func (r *pass) delete(ctx context.Context, o *outcome) error {
 	o.Text = "deleted"

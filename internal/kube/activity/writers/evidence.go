@@ -34,7 +34,9 @@ func NewEvidence() *Evidence {
 func (e *Evidence) known(name string) (Verdict, bool) {
 	v, seen := e.verdicts[name]
 	if !seen {
-		if tools.MatchString(name) {
+		if name == VolumeGuard {
+			v = &Verdict{Writer: name, Basis: Named}
+		} else if tools.MatchString(name) {
 			v = &Verdict{Writer: name, Basis: Tool}
 		} else if controllers.MatchString(name) {
 			v = &Verdict{Writer: name, Basis: Named}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
@@ -25,13 +26,7 @@ type Subject struct {
 }
 
 // deployMarks are the labels and annotations by which tools recognize their objects.
-var deployMarks = []string{
-	"kubectl.kubernetes.io/last-applied-configuration", "meta.helm.sh/release-name",
-	"argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance", "kustomize.toolkit.fluxcd.io/name", K0sStack,
-}
-
-// K0sStack is the label of the objects that k0s applies from its manifest directory.
-const K0sStack = "k0s.k0sproject.io/stack"
+var deployMarks = append([]string{"kubectl.kubernetes.io/last-applied-configuration"}, gitops.Marks...)
 
 // NewSubject describes an object by some of its versions, which may be nil.
 func NewSubject(key, title string, r object.Resource, versions ...map[string]any) *Subject {
@@ -49,18 +44,22 @@ func NewSubject(key, title string, r object.Resource, versions ...map[string]any
 
 func (s *Subject) addManager(entry any) {
 	name, metadata := model.Manager(entry), model.FieldSet(entry, "f:metadata")
-	holds := func(mark string) bool {
-		return nested.Map(metadata, "f:annotations", "f:"+mark) != nil || nested.Map(metadata, "f:labels", "f:"+mark) != nil
-	}
 	if hasStatus(entry) {
 		s.statusWriters = append(s.statusWriters, name)
 	}
 	if metadata[model.FieldKey+model.OwnersField] != nil {
 		s.adopters = append(s.adopters, name)
 	}
-	if slices.ContainsFunc(deployMarks, holds) {
+	if holdsMark(entry, deployMarks) {
 		s.deployers = append(s.deployers, name)
 	}
+}
+
+func holdsMark(entry any, marks []string) bool {
+	metadata := model.FieldSet(entry, "f:metadata")
+	return slices.ContainsFunc(marks, func(mark string) bool {
+		return nested.Map(metadata, "f:annotations", "f:"+mark) != nil || nested.Map(metadata, "f:labels", "f:"+mark) != nil
+	})
 }
 
 // hasStatus also covers custom resources without the subresource. Generated manifests often have an empty status.

@@ -81,6 +81,9 @@ const (
 	Deleted // or its deletion began
 )
 
+// VolumeGuard is the field manager with which undo retains volumes. It counts as a controller, so that no undo takes that back.
+const VolumeGuard = "keelson-retain"
+
 var (
 	// tools write what people have decided, even if they behave like controllers.
 	tools = regexp.MustCompile(`(?i)^(kubectl.*|keelson-.*|helm|oc|k9s|headlamp|mozilla|kapp|tanka|werf|hashicorp|terraform.*|pulumi.*` +

@@ -43,6 +43,16 @@ func (p *Plan) Advise(a Advice) {
 	to.Afterwards = appendNew(to.Afterwards, a.Afterwards)
 }
 
+// offer adds a command that the user may want later.
+func (p *Plan) offer(why string, c Command) {
+	i := slices.IndexFunc(p.Options, func(other Advice) bool { return other.Why == why })
+	if i < 0 {
+		i = len(p.Options)
+		p.Options = append(p.Options, Advice{Why: why})
+	}
+	p.Options[i].Commands = append(p.Options[i].Commands, c)
+}
+
 func appendNew(all, more []Command) []Command {
 	for _, c := range more {
 		if !slices.ContainsFunc(all, func(other Command) bool { return reflect.DeepEqual(c, other) }) {

@@ -24,6 +24,7 @@ import (
 //
 //	# TEXT                       begin a case, with an empty store
 //	MANAGER OBJECT[,…] [YAML]    merge fields into objects; see history.write
+//	bind CLAIM[,…]               give claims volumes of the same names, with the policy Delete
 //	delete OBJECT[,…]
 //	terminate OBJECT[,…]         begin a deletion
 //	encrypt OBJECT PROVIDER      make the newest version unreadable
@@ -31,7 +32,8 @@ import (
 //	moment                       the revision to go back to
 //	later [DURATION]             pause, and make the following writes within one second
 //	log                          list the operations since the moment
-//	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, op, exclude and include
+//	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, op, until, exclude,
+//	                             include, and refuse for a volume that cannot be retained
 //	managers                     list the field managers that the last plan leaves
 //	who                          list the verdicts of the last plan
 //	? MESSAGE                    ask the last plan about a refusal of the API server
@@ -87,7 +89,7 @@ func play(t *testing.T, script string) string {
 			}
 			plan.Advice = nil
 			plan.AdviseOn(errors.New(args))
-			results = append(results, adviceOf(plan)...)
+			results = append(results, commandsOf("next", plan.Advice)...)
 		default:
 			h.do(verb, args)
 		}
@@ -111,6 +113,8 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 			n, err := strconv.ParseInt(value, 10, 64)
 			testaid.Must(h.t, err)
 			r.Operation = h.moment + n
+		case "refuse":
+			r.Unretainable = map[string]string{value: "forbidden"}
 		case "exclude":
 			r.Exclude = append(r.Exclude, value)
 		case "include":
@@ -139,7 +143,12 @@ func describe(p *undo.Plan) (lines []string) {
 		for _, l := range p.Diff(s) {
 			details = append(details, l.Label+l.Removed+l.Arrow()+l.Added)
 		}
-		details = append(details, s.Notes...)
+		if s.Action != decide.Retain {
+			details = append(details, s.Notes...)
+		}
+		for _, need := range s.Needs {
+			details = append(details, "needs "+need.Name)
+		}
 		if s.Action == decide.Recreate && s.Target != nil {
 			for _, f := range change.Compare(s.Then.Fields, s.Target) {
 				details = append(details, "with "+f.Path+": "+decide.ValueText(f.After))
@@ -162,16 +171,21 @@ func describe(p *undo.Plan) (lines []string) {
 	if p.Settled() {
 		lines = append(lines, "nothing to undo")
 	}
-	return slices.Concat(lines, p.Warnings, adviceOf(p))
+	for _, title := range p.Enforcers {
+		lines = append(lines, "taken back by "+title)
+	}
+	// The command that releases a volume is always the same.
+	options := slices.DeleteFunc(commandsOf("option", p.Options), func(line string) bool { return strings.Contains(line, decide.RetainedLabel) })
+	return slices.Concat(lines, p.Warnings, options, commandsOf("next", p.Advice))
 }
 
-func adviceOf(p *undo.Plan) (lines []string) {
-	for _, a := range p.Advice {
+func commandsOf(label string, advice []decide.Advice) (lines []string) {
+	for _, a := range advice {
 		for _, c := range slices.Concat(a.Commands, a.Finally, a.Afterwards) {
 			if c.Kubectl != nil {
-				lines = append(lines, "next: kubectl "+strings.Join(c.Kubectl, " "))
+				lines = append(lines, label+": kubectl "+strings.Join(c.Kubectl, " "))
 			} else {
-				lines = append(lines, fmt.Sprintf("next: undo %v n=%s include=%s", c.Objects, c.Namespace, c.Include))
+				lines = append(lines, fmt.Sprintf("%s: undo %v n=%s include=%s", label, c.Objects, c.Namespace, c.Include))
 			}
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // retain returns the command that makes a volume outlive its claim, if it needs one.
 func (d *decider) retain(name string) []Command {
-	volume := d.find("persistentvolumes", "", name)
+	volume := d.Graph.volumes[name]
 	if volume == nil || model.Retained(volume.Fields) {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (d *decider) checkVolume(claim *item) {
 	if old == "" || old == model.VolumeOf(claim.Now.Fields) {
 		return
 	}
-	volume := d.find("persistentvolumes", "", old)
+	volume := d.Graph.volumes[old]
 	switch {
 	case claim.spared():
 		d.leave(LostVolume, claim, "its data was on the volume "+old)

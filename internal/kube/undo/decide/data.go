@@ -48,6 +48,12 @@ func (d *decider) lossByDeletion(it *item) string {
 	return ""
 }
 
+// hasData reports whether an object holds data, or owns one that does.
+func (d *decider) hasData(it *item) bool {
+	owned := d.Graph.dependent(it.Now.Fields, func(n *node) bool { return n.holdsData() && !n.turnover })
+	return !it.Is("Node") && (lossOf(&it.Object, it.Now.Fields) != "" || owned != nil)
+}
+
 // gainedClaim returns a new object with data that the controller of a reverted custom resource could delete, or nil.
 func (d *decider) gainedClaim(it *item) *node {
 	if !it.custom() || d.includes(Data) {

@@ -101,6 +101,8 @@ func (d *decider) planDeletion(it *item) {
 		d.kept = append(d.kept, it)
 	case it.obstacle != "":
 		d.refuse(it, it.obstacle)
+	case !d.assess(Delete, it, nil):
+		d.hold(it, "deleted")
 	case adopted != nil:
 		d.add(Delete, it, nil, "what it owns stays, because "+adopted.Title+" is older")
 		it.step.Orphans = true
@@ -120,6 +122,7 @@ func (d *decider) planRevert(it *item) {
 		d.leave(reason, it, "")
 		return
 	}
+	it.hasData = d.hasData(it)
 	r := it.revert(it.Now.Fields)
 	for _, k := range r.kept {
 		d.leave(k.reason, it, "keeps "+k.fields)
@@ -134,6 +137,8 @@ func (d *decider) planRevert(it *item) {
 	case claim != nil:
 		d.leave(Data, it, "not reverted: its controller could delete the new "+claim.Title)
 		d.kept = append(d.kept, it)
+	case !d.assess(Revert, it, r.target):
+		d.hold(it, "reverted")
 	default:
 		d.add(Revert, it, r.target, credentialNotes(it.Now.Fields, r.target)...)
 		if slices.ContainsFunc(it.step.Cause.By, it.overrides) {

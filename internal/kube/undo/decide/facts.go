@@ -22,7 +22,7 @@ type Cluster struct {
 	Graph    Graph
 
 	// Live has the current namespaces, autoscalers and admission settings. Where they matter, it also has
-	// volumes, syncs, definitions and Helm's records.
+	// syncs and their controllers, definitions and Helm's records.
 	Live    []*Live
 	Waiting []*Live // on their PendingFinalizers; only if that can matter
 	// Rights has the roles and bindings of both moments, if any object waits on finalizers.
@@ -100,6 +100,7 @@ type Change struct {
 	Object
 	Then, Now State
 	Selected  bool
+	Named     bool   // the user has selected it by its name
 	Routine   bool   // see IsRoutine
 	Edits     []Edit // may be left out unless it Differs
 }

@@ -22,6 +22,7 @@ type Phase int
 // The phases.
 const (
 	admitting  Phase = iota
+	retaining        // before any controller has something to react to
 	unblocking       // objects that could refuse or override the other steps
 	preparing        // what workloads read when they start
 	Recreating
@@ -35,6 +36,8 @@ func (s *Step) Phase() Phase {
 	switch {
 	case s.Action == Recreate, s.Action == Complete:
 		return Recreating
+	case s.Action == Retain:
+		return retaining
 	case s.Resource.Group == AdmissionGroup:
 		return admitting
 	case s.Action == Delete && s.holdsData():

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
@@ -14,6 +15,13 @@ type Graph struct {
 	dependents map[string][]*node    // by the UID of their owner
 	mounts     map[[2]string][]*node // the pods that use a claim, by its namespace and name
 	unreadable string                // an object that may hold data, and whose owners are unknown
+
+	// For reach.go.
+	tracked   map[gitops.Link][]*node
+	readers   map[[2]string][]*node // the custom resources that may refer to an object, by its namespace and name
+	instances map[string][]*node    // by the name of their definition
+	claims    []*node
+	volumes   map[string]*Live // by name, and by the namespace and name of their claim
 }
 
 type node struct {
@@ -25,17 +33,31 @@ type node struct {
 	turnover   bool   // only set for a dependent
 	volume     string // of a claim
 	replicas   int64  // of a StatefulSet that can be scaled to zero and back without a loss
+
+	readable   bool
+	modified   int64
+	tracked    bool
+	identities []gitops.Link
+	targets    []string // the namespaces that a custom resource names
 }
 
-// Add adds a current object.
+// Add adds a current object from a namespace in which undo may delete its owner.
 func (g *Graph) Add(o *Live) {
+	if matters := o.holdsData() || o.custom(); matters && o.Fields == nil {
+		g.unreadable = o.Title
+	}
+	g.AddDistant(o)
+}
+
+// AddDistant adds a current object that only a controller can reach.
+func (g *Graph) AddDistant(o *Live) {
 	if g.byUID == nil {
 		g.byUID, g.dependents, g.mounts = make(map[string]*node), make(map[string][]*node), make(map[[2]string][]*node)
+		g.tracked, g.readers = make(map[gitops.Link][]*node), make(map[[2]string][]*node)
+		g.instances, g.volumes = make(map[string][]*node), make(map[string]*Live)
 	}
 	if o.Fields == nil {
-		if o.holdsData() || o.custom() {
-			g.unreadable = o.Title
-		}
+		g.link(&node{Object: o.Object, created: o.Created}, o)
 		return
 	}
 	protected, _ := protection(o.Fields)
@@ -45,6 +67,7 @@ func (g *Graph) Add(o *Live) {
 		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)
 		g.dependents[n.owner] = append(g.dependents[n.owner], n)
 	}
+	g.link(n, o)
 	switch o.Resource.Kind {
 	case "PersistentVolumeClaim":
 		n.volume = model.VolumeOf(o.Fields)

@@ -87,6 +87,10 @@ func (h *history) do(verb, args string) {
 		case "delete":
 			o.fields = nil
 			h.store(o)
+		case "bind":
+			const volume = "pv/%s spec: {persistentVolumeReclaimPolicy: Delete, claimRef: {name: %[1]s, namespace: %s}}"
+			h.do("disk-provisioner", fmt.Sprintf(volume, o.name, o.namespace))
+			h.write("kube-controller-manager", o, "spec: {volumeName: "+o.name+"}")
 		case "terminate":
 			h.write("-", o, "metadata: {deletionTimestamp: '"+h.now().Format(time.RFC3339)+"'}")
 		case "encrypt":

@@ -6,8 +6,9 @@
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go), and a suspended sync (sync.go).
 //  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
-//  4. Order the steps, with those first that admission depends on (gates.go).
-//  5. Say what the user can do about the rest (advice.go, claims.go).
+//  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go).
+//  5. Order the steps, with those first that admission depends on (gates.go).
+//  6. Say what the user can do about the rest (advice.go, claims.go).
 //
 // Package writers says who is a controller. Each rule has a case in testdata.
 //
@@ -21,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 )
 
 // Request says what to take back.
@@ -32,6 +34,8 @@ type Request struct {
 	Operation bool          // only the edits that are InOperation
 	NotBy     writers.Names
 	Include   []Reason
+
+	Unretainable map[string]string // why the API server has refused to retain a volume, by its name
 }
 
 // Reason says why something is left as it is.
@@ -71,6 +75,7 @@ const (
 	Recreate Action = "recreate"
 	Complete Action = "complete" // what an interrupted run may have recreated only in part
 	Delete   Action = "delete"
+	Retain   Action = "retain" // a volume, so that it outlives its claim
 )
 
 // Step changes one object.
@@ -80,7 +85,8 @@ type Step struct {
 	Cause  Cause
 	Target map[string]any // the object to write; nil to recreate it exactly as it was
 	Notes  []string
-	First  bool // admission of other steps may depend on it
+	First  bool    // admission of other steps may depend on it
+	Needs  []*Step // they retain the volumes that it endangers
 
 	Orphans bool // its deletion leaves the dependents
 }
@@ -119,6 +125,10 @@ type Plan struct {
 	Warnings []string
 	Writers  []writers.Verdict // for the names in the causes
 	Advice   []Advice
+	Options  []Advice // unlike Advice, they can destroy data, and are not meant to be run in turn
+
+	// Enforcers names the running syncs that will take steps back without a new commit.
+	Enforcers []string
 
 	// Missing has the deleted objects that cannot be read. Those that need them must not return either.
 	Missing []*Change
@@ -141,6 +151,9 @@ type decider struct {
 	items      []*item
 	namespaces map[string]bool // the protected ones
 	kept       []*item         // to protect data
+
+	syncs        map[gitops.Link]*Live
+	stoppedSyncs map[string]bool // by resource
 }
 
 // New makes a plan. It does not modify its arguments. Its only error is a MidReleaseError.
@@ -153,6 +166,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	if err := d.checkReleases(); err != nil {
 		return nil, err
 	}
+	d.findSyncs()
 	d.findAutoscalers()
 	d.holdOperators()
 	for _, it := range d.items {
@@ -162,6 +176,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	}
 	d.keepDependencies()
 	d.planRecreation()
+	d.retainVolumes()
 	d.order()
 	d.warnOfReleases()
 	d.advise()

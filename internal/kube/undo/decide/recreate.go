@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
@@ -43,6 +44,8 @@ func (d *decider) recreate(it *item) {
 		d.leave(Jobs, it, "")
 	case it.Is("PersistentVolume") && !model.Retained(it.last().Fields) && !d.includes(Data):
 		d.leave(Data, it, "not recreated: its reclaim policy has erased it, or could do so")
+	case it.hazard != "":
+		d.hold(it, "recreated")
 	default:
 		d.add(Recreate, it, it.restored(), credentialNotes(nil, it.Then.Fields)...)
 	}
@@ -73,6 +76,7 @@ func (it *item) restored() map[string]any {
 	if it.request.includes(Controlled) {
 		return nil
 	}
+	it.hasData = it.holdsData()
 	target := it.revert(last).target
 	if !it.custom() && Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
 		return nil
@@ -97,8 +101,12 @@ func (d *decider) reasonToStayDeleted(it *item) Reason {
 func (d *decider) chooseDeleted() map[*item]bool {
 	chosen, parents := make(map[*item]bool), make(map[string]*item)
 	choose := func(it *item) {
+		if chosen[it] {
+			return
+		}
 		chosen[it] = true
-		if it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
+		safe := it.Now.exists() || d.assess(Recreate, it, it.Then.Fields)
+		if safe && it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
 			parents[model.UID(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
 		}
 	}
@@ -110,10 +118,11 @@ func (d *decider) chooseDeleted() map[*item]bool {
 			choose(it)
 		}
 	}
-	for before := 0; before < len(chosen); {
+	syncs := d.changedSyncs()
+	for before := -1; before < len(chosen); {
 		before = len(chosen)
 		for _, it := range candidates {
-			if it.wentWith(parents) {
+			if it.wentWith(parents) || it.prunedBy(syncs, parents) {
 				choose(it)
 			}
 		}
@@ -139,5 +148,37 @@ func (it *item) wentWith(parents map[string]*item) bool {
 	all := append(owners, parents["Namespace/"+it.Namespace], parents["CustomResourceDefinition/"+it.resourceName()])
 	return slices.ContainsFunc(all, func(parent *item) bool {
 		return parent != nil && (!controlled || parent.deletion().Revision <= it.deletion().Revision)
+	})
+}
+
+// changedSyncs indexes the syncs among the changes by their earlier UIDs and links.
+func (d *decider) changedSyncs() map[string]*item {
+	syncs := make(map[string]*item)
+	for _, it := range d.items {
+		for _, link := range gitops.Identities(it.resourceName(), it.Then.Fields) {
+			syncs[link.String()], syncs[model.UID(it.Then.Fields)] = it, it
+		}
+	}
+	return syncs
+}
+
+// prunedBy is wentWith for the objects of a sync. A sync that is only reverted applies its objects
+// again by itself, but its claims must be there first, or it would start on empty volumes.
+func (it *item) prunedBy(syncs, parents map[string]*item) bool {
+	above := []*item{it}
+	for i := 0; i < len(above); i++ {
+		for _, id := range gitops.Parents(above[i].Then.Fields) {
+			if sync := syncs[id]; sync != nil && !slices.Contains(above, sync) {
+				above = append(above, sync)
+			}
+		}
+	}
+	ownerless := len(model.Owners(it.Then.Fields)) == 0 // an operator may copy the marks of its resource
+	return ownerless && slices.ContainsFunc(above[1:], func(sync *item) bool {
+		if parents[model.UID(sync.Then.Fields)] != nil {
+			return sync.deletion().Revision <= it.deletion().Revision
+		}
+		reverted := sync.step != nil && sync.step.Action == Revert && !Same(gitops.Inputs(sync.Now.Fields), gitops.Inputs(sync.step.Target))
+		return reverted && it.kind().Irreplaceable
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
@@ -35,14 +36,17 @@ func (it *item) revert(now map[string]any) *reversion {
 	}
 	r.target = nested.Clone(r.target)
 	r.take(now, "metadata", "annotations", ProtectAnnotation)
-	if path := suspension(&it.Object, now); path != nil && !it.request.includes(Suspended) {
-		r.keep(Suspended, path...)
+	if !it.request.includes(Suspended) {
+		for _, path := range gitops.Restraints(it.resourceName(), now) {
+			r.keep(Suspended, path...)
+		}
 	}
 	if !it.request.includes(Finalizers) {
 		r.keepFinalizers()
 	}
 	if !it.request.includes(Data) {
 		r.protectData(&it.Object)
+		it.keepMarks(r)
 	}
 	if !it.Replaced() && !slices.EqualFunc(model.Owners(it.Then.Fields), model.Owners(now), sameName) {
 		r.kept = append(r.kept, kept{Owners, "metadata." + model.OwnersField})
@@ -114,8 +118,10 @@ func (c *Change) view(fields map[string]any) map[string]any {
 	made := Manifest(fields)
 	delete(made, "status")
 	delete(made, "apiVersion")
-	if c.resourceName() == applications { // a request to sync once
-		delete(made, "operation")
+	for _, path := range gitops.Triggers(c.resourceName()) {
+		r := reversion{target: made}
+		r.take(nil, path...)
+		made = r.target
 	}
 	if c.Is("Service") && (!c.Replaced() || Same(c.Now.Fields["spec"], c.Then.Fields["spec"])) { // it gets its allocated ports back
 		made["spec"] = fields["spec"]

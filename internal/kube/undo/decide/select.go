@@ -31,6 +31,8 @@ type item struct {
 	heldFor  []*Live // the objects whose finalizers are that obstacle
 	assumed  bool    // Then was unreadable, and is a later version that no recorded writer has changed
 	scaling  scaling
+	hasData  bool // its deletion would destroy data
+	risk
 
 	// Converts means that its two API versions may have different fields, so it must be read and written in the earlier one.
 	Converts bool
@@ -56,6 +58,9 @@ func (d *decider) newItem(c *Change) *item {
 	}
 	return it
 }
+
+// chosen reports whether the user has picked this very change, and not only a period.
+func (it *item) chosen() bool { return it.Selected && (it.Named || it.request.Operation) }
 
 // wanted reports whether the request covers the change.
 func (it *item) wanted() bool { return it.Selected && it.skip == "" && !it.Routine }

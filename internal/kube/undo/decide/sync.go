@@ -1,127 +1,116 @@
 package decide
 
 import (
-	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
-// The resources that enforce a repository.
-const (
-	applications   = "applications.argoproj.io"
-	kustomizations = "kustomizations.kustomize.toolkit.fluxcd.io"
-	helmReleases   = "helmreleases.helm.toolkit.fluxcd.io"
-)
+// IsSync reports whether a GitOps controller applies other objects for this one.
+func (o *Object) IsSync() bool { return gitops.IsSync(o.resourceName()) }
 
-// SyncResources lists the values of Sync.Resource.
-var SyncResources = []string{applications, kustomizations, helmReleases}
-
-// Sync is a program that applies an object again and again.
-type Sync struct {
-	Resource        string // of the object that can suspend it; empty if there is none
-	namespace, name string // of that object, as far as they are known
-	warning         string
-}
-
-// SyncOf returns what applies an object; zero if nothing does.
-func SyncOf(fields map[string]any) Sync {
-	const (
-		changesBack = " manages it, and will change it back unless you suspend the sync or revert the commit"
-		fixFile     = ", and will change it back unless you fix the file"
-	)
-	mark := func(name string) string { return model.Mark(fields, name) }
-	managedBy := func(names ...string) bool { return writers.Names(names).Match(writers.Managers(fields)...) }
-	flux := func(resource, group string) Sync {
-		return Sync{resource, mark(group + "/namespace"), mark(group + "/name"), "Flux" + changesBack}
-	}
-	application, _, _ := strings.Cut(cmp.Or(mark("argocd.argoproj.io/tracking-id"), mark("argocd.argoproj.io/instance")), ":")
-	switch {
-	case application != "", managedBy("argocd-controller"):
-		s := Sync{Resource: applications, name: cmp.Or(application, mark("app.kubernetes.io/instance")), warning: "Argo CD" + changesBack}
-		if namespace, name, qualified := strings.Cut(s.name, "_"); qualified {
-			s.namespace, s.name = namespace, name
-		}
-		return s
-	case mark("kustomize.toolkit.fluxcd.io/name") != "":
-		return flux(kustomizations, "kustomize.toolkit.fluxcd.io")
-	case mark("helm.toolkit.fluxcd.io/name") != "":
-		return flux(helmReleases, "helm.toolkit.fluxcd.io")
-	case managedBy("fleetagent"):
-		return Sync{warning: "Fleet" + changesBack}
-	case strings.HasSuffix(mark("objectset.rio.cattle.io/owner-gvk"), "Kind=Addon"):
-		return Sync{warning: "k3s or RKE2 applies it at each start from " + mark("objectset.rio.cattle.io/owner-name") + ".yaml in its directory server/manifests" + fixFile}
-	case mark(writers.K0sStack) != "":
-		return Sync{warning: "k0s applies it from its directory manifests/" + mark(writers.K0sStack) + fixFile}
-	}
-	return Sync{}
-}
-
-// suspension returns the field by which an object suspends a sync, or nil.
-func suspension(o *Object, fields map[string]any) []string {
-	automated := []string{"spec", "syncPolicy", "automated"}
-	switch spec := nested.Map(fields, "spec"); {
-	case model.Mark(fields, "argocd.argoproj.io/skip-reconcile") == "true":
-		return []string{"metadata", "annotations", "argocd.argoproj.io/skip-reconcile"}
-	case o.resourceName() == applications && (nested.Map(fields, automated...) == nil || nested.Map(fields, automated...)["enabled"] == false):
-		return automated
-	case strings.HasSuffix(o.Resource.Group, ".toolkit.fluxcd.io") && spec["suspend"] == true:
-		return []string{"spec", "suspend"}
-	case model.Mark(fields, "kustomize.toolkit.fluxcd.io/reconcile") == "disabled":
-		return []string{"metadata", "annotations", "kustomize.toolkit.fluxcd.io/reconcile"}
-	case o.Resource.Group == "fleet.cattle.io" && spec["paused"] == true:
-		return []string{"spec", "paused"}
-	case spec["replicas"] == int64(0) && syncControllers.MatchString(o.Name):
-		return []string{"spec", "replicas"}
-	}
-	return nil
-}
-
-// syncControllers matches the workloads that people scale to zero to stop all syncs.
-var syncControllers = regexp.MustCompile(`argo-?cd-application-controller$|^(kustomize|helm)-controller$`)
+func (o *Live) suspended() bool { return len(gitops.Suspensions(o.resourceName(), o.Fields)) > 0 }
 
 // adviseOnSyncs warns of the syncs that would take the steps back, and says how to suspend them.
 func (d *decider) adviseOnSyncs() {
 	for _, s := range d.plan.Steps {
-		sync := SyncOf(s.Newest())
-		if sync == (Sync{}) || s.Action == Complete {
+		sync := gitops.SyncOf(s.Newest())
+		if sync == (gitops.Sync{}) || s.Action == Complete || s.Action == Retain {
 			continue
 		}
-		chain := d.syncChain(sync)
+		chain := d.syncChain(sync.Link)
+		if d.goesBackToo(sync.Link, chain) {
+			continue
+		}
 		var commands []Command
 		for _, o := range slices.Backward(chain) {
-			switch {
-			case suspension(&o.Object, o.Fields) != nil:
-			case o.resourceName() == applications:
-				commands = append(commands, o.patch(`{"spec":{"syncPolicy":{"automated":null}}}`))
-				if model.IsOwned(o.Fields) {
-					s.Notes = append(s.Notes, "an ApplicationSet may take back the suspension of "+o.Title+": remove syncPolicy.automated from its template")
-				}
-			default:
-				commands = append(commands, o.patch(`{"spec":{"suspend":true}}`))
+			if !o.suspended() && !d.stopped(o) {
+				commands = append(commands, o.patch(gitops.Suspend(o.resourceName())))
 			}
 		}
 		if len(chain) == 0 || len(commands) > 0 {
-			s.Notes = append(s.Notes, sync.warning)
+			s.Notes = append(s.Notes, sync.Warning)
 		}
 		d.plan.Advise(Advice{Why: "Suspend the sync until the repository is fixed", Commands: commands, Again: true})
+		if by := d.enforcer(s.Newest(), s.Action); by != nil && s.undoesSync() && !slices.Contains(d.plan.Enforcers, by.Title) {
+			d.plan.Enforcers = append(d.plan.Enforcers, by.Title)
+		}
+	}
+}
+
+// undoesSync reports whether a step may lead away from the repository. That of a manual change leads back to it.
+func (s *Step) undoesSync() bool {
+	if s.Action == Revert && Same(s.Target, s.Now.Fields) {
+		return false
+	}
+	return slices.ContainsFunc(s.Edits, func(e Edit) bool {
+		unrecorded := len(e.By) == 0 && !e.User.IsHuman() && !e.Before.Terminating()
+		return unrecorded || slices.ContainsFunc(e.By, gitops.IsApplier)
+	})
+}
+
+// enforcer returns the sync that takes back an action on an object without waiting for a commit, or nil.
+func (d *decider) enforcer(fields map[string]any, action Action) *Live {
+	sync := d.syncs[gitops.SyncOf(fields).Link]
+	if sync == nil || gitops.Exempt(fields) || sync.suspended() || d.stopped(sync) {
+		return nil
+	}
+	heals, prunes := gitops.Enforces(sync.resourceName(), sync.Fields)
+	if action == Recreate {
+		heals = prunes
+	}
+	if !heals {
+		return nil
+	}
+	return sync
+}
+
+// stopped reports whether the controller of a sync is scaled to zero.
+func (d *decider) stopped(sync *Live) bool { return d.stoppedSyncs[sync.resourceName()] }
+
+// findSyncs indexes the live syncs, and their stopped controllers.
+func (d *decider) findSyncs() {
+	d.syncs, d.stoppedSyncs = make(map[gitops.Link]*Live), make(map[string]bool)
+	for _, o := range d.Live {
+		if o.IsWorkload() && nested.Get[any](o.Fields, "spec", "replicas") == int64(0) {
+			d.stoppedSyncs[gitops.RunBy(o.Name)] = true
+		}
+		for _, link := range gitops.Identities(o.resourceName(), o.Fields) {
+			if d.syncs[link] == nil && !o.Terminating() {
+				d.syncs[link] = o
+			}
+		}
 	}
 }
 
 // syncChain returns the object of a sync, and those that would in turn take back its suspension.
-func (d *decider) syncChain(s Sync) (chain []*Live) {
-	for {
-		i := slices.IndexFunc(d.Live, func(o *Live) bool {
-			return o.Name == s.name && o.resourceName() == s.Resource && cmp.Or(s.namespace, o.Namespace) == o.Namespace
-		})
-		if i < 0 || slices.Contains(chain, d.Live[i]) || d.Live[i].Terminating() {
-			return chain
+func (d *decider) syncChain(link gitops.Link) (chain []*Live) {
+	for o := d.syncs[link]; o != nil && !slices.Contains(chain, o); o = d.syncs[link] {
+		chain, link = append(chain, o), gitops.SyncOf(o.Fields).Link
+		for _, ref := range model.Owners(o.Fields) {
+			if strings.EqualFold(nested.String(ref, "kind"), "ApplicationSet") {
+				link = gitops.Link{Resource: gitops.ApplicationSets, Namespace: o.Namespace, Name: nested.String(ref, "name")}
+			}
 		}
-		chain = append(chain, d.Live[i])
-		s = SyncOf(d.Live[i].Fields)
 	}
+	return chain
+}
+
+// goesBackToo reports whether the plan also takes back what a sync applies, so that the sync agrees with the steps.
+func (d *decider) goesBackToo(link gitops.Link, chain []*Live) bool {
+	return slices.ContainsFunc(d.plan.Steps, func(s *Step) bool {
+		switch {
+		case !s.custom():
+			return false
+		case len(chain) == 0:
+			return slices.Contains(gitops.Identities(s.resourceName(), s.Then.Fields), link)
+		}
+		generates := len(chain) > 1 && s.Key == chain[1].Key && s.resourceName() == gitops.ApplicationSets
+		supplies := s.Resource.Group == gitops.FluxSources && s.Name == gitops.Source(chain[0].Fields)
+		drives := s.Key == chain[0].Key || generates || supplies
+		return drives && !Same(gitops.Inputs(s.Now.Fields), gitops.Inputs(s.Target))
+	})
 }
