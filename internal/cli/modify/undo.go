@@ -32,8 +32,9 @@ It shows the plan, has the API server of your kubeconfig check it, and asks. If 
 cannot be taken back, it changes nothing. It never overwrites a concurrent change, and can be
 interrupted and repeated. Afterwards it prints the command that undoes the undo.
 
-Undo leaves status and the work of controllers alone, and destroys no data. The plan ends
-with what it leaves, and the next steps. --include, --exclude and --by override its choices.`
+Undo leaves status and the work of controllers alone, and Secrets that a program may have
+generated. It first retains the volumes that a controller could delete in reaction. The plan
+ends with what it leaves, and the next steps. --include, --exclude and --by override its choices.`
 
 const undoExamples = `  # Find the bad change, and go back to before it
   keelson log -A --since=1h --summary
@@ -128,7 +129,7 @@ func (u *undoer) run() error {
 	return u.execute(plan, api)
 }
 
-const undoReasons = "data, finalizers, jobs, controlled, doubtful or suspended"
+const undoReasons = "data, secrets, finalizers, jobs, controlled, doubtful or suspended"
 
 // parse refuses what other commands only warn of: an unset shell variable must not widen an undo.
 func (u *undoer) parse(include []string) error {

@@ -69,7 +69,7 @@ type actor struct {
 func actorOf(w *Write) actor {
 	a := actor{user: w.User, manager: strings.Join(w.By, ",")}
 	switch {
-	case slices.ContainsFunc(w.By, func(name string) bool { return strings.HasPrefix(name, "keelson-") }):
+	case slices.ContainsFunc(w.By, writers.IsOwn):
 		a.manager = "keelson" // an undo has several managers
 	case a.manager == "Helm", w.isRecord() && w.Ties.Encrypted: // its name in records, which may be encrypted
 		a.manager = "helm"

@@ -23,6 +23,7 @@ type Subject struct {
 	adopters      []string // they have given it an owner
 	statusWriters []string
 	deployers     []string // they have set one of the deployMarks
+	trackers      []string // they have set one of gitops.Marks
 }
 
 // deployMarks are the labels and annotations by which tools recognize their objects.
@@ -50,6 +51,9 @@ func (s *Subject) addManager(entry any) {
 	if metadata[model.FieldKey+model.OwnersField] != nil {
 		s.adopters = append(s.adopters, name)
 	}
+	if holdsMark(entry, gitops.Marks) {
+		s.trackers = append(s.trackers, name)
+	}
 	if holdsMark(entry, deployMarks) {
 		s.deployers = append(s.deployers, name)
 	}
@@ -69,7 +73,7 @@ func hasStatus(entry any) bool {
 
 // IsMarker reports whether an entry of managedFields only records that keelson has restored the object.
 func IsMarker(entry any) bool {
-	return strings.HasPrefix(model.Manager(entry), "keelson-") && nested.String(entry, "operation") == "Apply"
+	return IsOwn(model.Manager(entry)) && nested.String(entry, "operation") == "Apply"
 }
 
 // Managers returns the field managers of an object, except those of its status and keelson's markers.

@@ -21,6 +21,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 )
 
 // Role is the kind of a writer.
@@ -149,3 +151,21 @@ func (e *Evidence) anyPerson(names []string, s *Subject) Verdict {
 	}
 	return slices.MinFunc(verdicts, func(a, b Verdict) int { return cmp.Compare(a.Basis, b.Basis) })
 }
+
+// editors are the tools in which people type values. A script can use them too.
+var editors = regexp.MustCompile(`(?i)^(kubectl.*|oc|k9s|headlamp|mozilla|argocd-server)$`)
+
+// IsEditor reports whether people edit objects by hand with a writer.
+func IsEditor(name string) bool { return editors.MatchString(name) }
+
+// Copies reports whether a writer takes its values from a chart, a repository or the history, which still has them.
+func (s *Subject) Copies(name string) bool {
+	embedsHelm := tools.MatchString(name) && !IsEditor(name) // as Terraform does; an unknown program may only have copied the marks
+	if slices.Contains(s.trackers, name) && (embedsHelm || name == "k0s" || strings.Contains(name, "helm")) {
+		return true
+	}
+	return Names{"helm", "kapp", "tanka", "werf"}.Match(name) || IsOwn(name) || gitops.IsApplier(name)
+}
+
+// IsOwn reports whether a writer is a command of keelson.
+func IsOwn(name string) bool { return strings.HasPrefix(name, "keelson-") }

@@ -45,7 +45,7 @@ func (d *decider) decideNew(it *item) {
 	if reason == Controlled && it.holdsData() && !model.IsOwned(it.Now.Fields) {
 		reason = "" // such as the claim of a StatefulSet: it stays for its data
 	}
-	if reason == "" {
+	if reason == "" || reason == Secrets {
 		d.planDeletion(it)
 		return
 	}
@@ -98,6 +98,9 @@ func (d *decider) planDeletion(it *item) {
 		d.leave(Protected, it, "not deleted: it owns "+spared.Title)
 	case loss != "" && !d.includes(Data):
 		d.leave(Data, it, "not deleted: "+loss)
+		d.kept = append(d.kept, it)
+	case d.onlyCopy(it) != "":
+		d.leave(Secrets, it, "not deleted: "+d.onlyCopy(it))
 		d.kept = append(d.kept, it)
 	case it.obstacle != "":
 		d.refuse(it, it.obstacle)

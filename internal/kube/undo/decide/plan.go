@@ -4,7 +4,7 @@
 //
 //  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go).
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
-//     controllers (ownership.go), those that protect data (data.go), and a suspended sync (sync.go).
+//     controllers (ownership.go), those that protect data (data.go, secrets.go), and a suspended sync (sync.go).
 //  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
 //  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go).
 //  5. Order the steps, with those first that admission depends on (gates.go).
@@ -49,6 +49,7 @@ const (
 	Controlled Reason = "controlled"
 	Doubtful   Reason = "doubtful"
 	Suspended  Reason = "suspended"
+	Secrets    Reason = "secrets"
 
 	Excluded     Reason = "excluded"
 	Protected    Reason = "protected"
@@ -62,7 +63,7 @@ const (
 )
 
 // Overridable lists the values of Request.Include.
-var Overridable = []Reason{Data, Finalizers, Jobs, Controlled, Doubtful, Suspended}
+var Overridable = []Reason{Data, Finalizers, Jobs, Controlled, Doubtful, Suspended, Secrets}
 
 func (r *Request) includes(reason Reason) bool { return slices.Contains(r.Include, reason) }
 
@@ -180,6 +181,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	d.order()
 	d.warnOfReleases()
 	d.advise()
+	d.offerSecrets()
 	return &d.plan, nil
 }
 

@@ -34,6 +34,8 @@ type item struct {
 	hasData  bool // its deletion would destroy data
 	risk
 
+	generators []string // see findGenerators
+
 	// Converts means that its two API versions may have different fields, so it must be read and written in the earlier one.
 	Converts bool
 
@@ -56,6 +58,7 @@ func (d *decider) newItem(c *Change) *item {
 	if it.Then.Terminating() { // its deletion was already decided
 		it.Then = State{}
 	}
+	it.findGenerators()
 	return it
 }
 
@@ -185,17 +188,20 @@ func (it *item) creators() (by []string) {
 }
 
 // writerReasons are the results of reasonToLeave.
-var writerReasons = []Reason{Excluded, Controlled, Doubtful}
+var writerReasons = []Reason{Excluded, Controlled, Doubtful, Secrets}
 
 // reasonToLeave says why an event stays because of who has caused it; "" if it goes back.
 func (it *item) reasonToLeave(event writers.Event, by []string) Reason {
 	v, q := it.evidence.Judge(it.subject, event, by), it.request
+	generated := it.generated(event, by)
 	if len(by) == 0 {
 		by = it.subject.Managers
 	}
 	switch {
 	case len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !q.NotBy.Match(name) }), q.NotBy.Match(v.Writer):
 		return Excluded
+	case v.Role() == writers.Person && generated:
+		return Secrets
 	case v.Role() == writers.Person, q.includes(Controlled), q.By.Match(v.Writer):
 		return ""
 	case v.Role() == writers.Controller:
