@@ -80,9 +80,10 @@ func newUndo(environ []string) *cobra.Command {
 	f.Lookup("revision").Usage = "go back to this `revision`"
 	f.Lookup("raw").Hidden = true
 	cli.AddSince(cmd)
+	f.Int64Var(&u.request.Until, untilFlag, 0, "leave the changes after this `revision` alone")
 	f.Int64Var(&u.request.Operation, "operation", 0, "take back only the operation with this `revision`, as keelson log --operations lists it")
 	f.StringSliceVar((*[]string)(&u.request.By), "by", nil, "take back only the changes of these `writers`"+source.WritersHelp)
-	f.StringSliceVar(&u.request.Exclude, "exclude", nil, "leave these `names` alone: types, objects as TYPE/NAME, or writers")
+	f.StringSliceVar(&u.request.Exclude, "exclude", nil, "leave these `names` alone: types, objects as TYPE/NAME, writers or users")
 	include := f.StringSlice("include", nil, "also change what is left for these `reasons`: "+undoReasons)
 	cli.Offer(cmd, "include", decide.Overridable...)
 	cli.CompleteFlag(cmd, "exclude", func(ctx context.Context, _ []string, typed string) []string {
@@ -156,6 +157,8 @@ func (u *undoer) parse(include []string) error {
 		return config.Usagef("--operation selects the changes by itself: remove --at, --revision and --by")
 	case !f.Changed("operation") && f.Changed("at") == (f.Lookup("revision").Value.String() != "0"):
 		return config.Usagef("say how far to go back with either --at or --revision; keelson log --summary lists the changes")
+	case f.Changed(untilFlag) && u.request.Until <= 0:
+		return config.Usagef("--%s=%d: use a revision that keelson log lists", untilFlag, u.request.Until)
 	case u.flags.Raw || slices.ContainsFunc(f.Args(), u.flags.IsKey):
 		return config.Usagef("undo takes Kubernetes objects, not keys")
 	}
@@ -203,6 +206,9 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 	} else if err != nil {
 		return nil, err
 	}
+	if r.Until != 0 && r.Until < plan.Revision {
+		return nil, config.Usagef("--%s=%d precedes the revision to go back to, %d", untilFlag, r.Until, plan.Revision)
+	}
 	u.flags.WarnOfAudit()
 	undated := func(s *decide.Step) bool { return s.Action == decide.Recreate && s.Cause.Time.IsZero() }
 	if !r.Time.IsZero() && slices.ContainsFunc(plan.Steps, undated) {
@@ -214,10 +220,11 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 
 func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	revision := fmt.Sprint(" --revision=", plan.Revision)
-	u.commands = undoCommands{again: all.CommandWithout("at", "revision") + revision, flags: all.SourceFlags("since") + revision}
+	again := all.CommandWithout("at", "revision", untilFlag) + revision
 	if plan.Operation != nil {
-		u.commands.again = all.Command()
+		again = all.Command()
 	}
+	u.commands = newUndoCommands(plan, again, all.SourceFlags("since")+revision)
 	for _, name := range []string{"kubeconfig", "context"} {
 		if flag := u.cmd.Flags().Lookup(name); flag.Changed {
 			u.commands.cluster += " --" + name + "=" + shellquote.Word(flag.Value.String())
@@ -229,7 +236,7 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	if u.yes {
 		u.commands.flags += " --yes"
 	}
-	omitted := []string{"at", "revision", "operation", "by", "include", "partial", "yes", "output", source.AuditFlag}
+	omitted := []string{"at", "revision", untilFlag, "operation", "by", "include", "partial", "yes", "output", source.AuditFlag}
 	var scope string
 	if plan.Operation != nil && len(u.request.Targets) == 0 {
 		omitted, scope = append(omitted, "namespace", "all-namespaces"), " -A"
@@ -330,10 +337,25 @@ func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 	return err
 }
 
+// untilNow returns the flag that makes an undo leave all future changes.
+func (u *undoer) untilNow(ctx context.Context) string {
+	all, err := u.flags.Open(ctx, false)
+	if err != nil {
+		cli.Warnf(u.cmd, "the command below will also take back later deletions, because the store cannot be read: %s", escape(err.Error()))
+		return ""
+	}
+	defer func() { _ = all.Close() }() // it has only read
+	newest, _ := all.Revisions()
+	return fmt.Sprintf(" --%s=%d", untilFlag, newest)
+}
+
 func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	ctx, stop := cli.Interruptible(u.cmd)
 	defer stop()
 	failed, err := plan.Apply(ctx, api, u.partial, u.outcomePrinter(u.cmd))
+	if err == nil && failed == 0 { // otherwise the command must also cover the runs that continue this one
+		u.revert += u.untilNow(ctx)
+	}
 	u.report.Revert = u.revert
 	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
 	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)

@@ -1,10 +1,12 @@
 package modify
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
@@ -12,7 +14,19 @@ import (
 type undoCommands struct {
 	again   string // repeats this undo
 	flags   string // make another undo use the same store and revision
+	until   string // makes it leave the changes that follow this plan
 	cluster string // the flags that select the API server, for both keelson and kubectl
+}
+
+const untilFlag = "until-revision"
+
+// newUndoCommands bounds the commands at the plan's last revision, so that they leave the rescue work that follows it.
+func newUndoCommands(plan *undo.Plan, again, flags string) undoCommands {
+	c := undoCommands{again: again, flags: flags, until: fmt.Sprintf(" --%s=%d", untilFlag, plan.Until)}
+	if plan.Operation == nil { // an operation has its own end
+		c.again += c.until
+	}
+	return c
 }
 
 func (c undoCommands) nextSteps(all []decide.Advice) string {
@@ -45,7 +59,11 @@ func (c undoCommands) format(commands []decide.Command) (lines []string) {
 		if command.Include != "" {
 			line += " --include=" + string(command.Include)
 		}
-		lines = append(lines, line+c.cluster+c.flags)
+		line += c.cluster + c.flags
+		if !command.Unbounded {
+			line += c.until
+		}
+		lines = append(lines, line)
 	}
 	return lines
 }

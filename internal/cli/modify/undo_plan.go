@@ -24,6 +24,7 @@ var leftHeadings = []struct {
 }{
 	{decide.Controlled, "Left to controllers (--include=controlled overrides this):"},
 	{decide.OtherWriters, "Left, because --by does not name their writers:"},
+	{decide.Later, "Left, because they were changed after --" + untilFlag + ":"},
 	{decide.Excluded, "Left because of --exclude:"},
 	{decide.Protected, "Left because of the annotation " + decide.ProtectAnnotation + " (the value false overrides this):"},
 	{decide.Owners, "Left, because undo does not change the owners of an object:"},
@@ -64,7 +65,7 @@ type planPrinter struct {
 
 // PlanLines formats a plan for the web UI. command applies it, and flags make another undo use the same store and revision.
 func PlanLines(plan *undo.Plan, command, flags string, now time.Time) [][]web.Span {
-	return planPrinter{plan, undoCommands{again: command, flags: flags}, now}.lines()
+	return planPrinter{plan, newUndoCommands(plan, command, flags), now}.lines()
 }
 
 // planColors has the terminal's colors for the styles of the web UI. An action's name is its style.
@@ -148,11 +149,11 @@ func (p planPrinter) moment() string {
 }
 
 func (p planPrinter) left(reason decide.Reason) (lines []string) {
-	more := 0
+	more, everyday := 0, reason == decide.Controlled || reason == decide.OtherWriters
 	for _, r := range p.Left {
 		switch {
 		case r.Reason != reason:
-		case len(lines) >= maxEveryday && !r.Vital() && (reason == decide.Controlled || reason == decide.OtherWriters):
+		case len(lines) >= maxEveryday && !r.Vital() && everyday:
 			more++
 		case r.Text == "":
 			lines = append(lines, r.Title+": "+p.cause(r.Cause))

@@ -93,7 +93,7 @@ func (q *Inquiry) addValue(v *past.Version) kubemeta.Meta {
 		return meta
 	}
 	e := q.store.Peek(v)
-	q.AddObject(e.FullTitle(), e.Object.Fields)
+	q.AddObject(e.FullTitle(), e.Object.Fields, v.Revision > v.Created)
 	if len(plain) != len(v.Value) {
 		q.encrypted[directory(e.Key)] = true
 	}

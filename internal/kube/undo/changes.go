@@ -34,7 +34,7 @@ type observer struct {
 func observe(ctx context.Context, store *query.Store, r Request) (*observer, error) {
 	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
 	for _, stage := range []func(context.Context) error{
-		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions,
+		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions, o.checkWriters,
 		o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
 	} {
 		if err := stage(ctx); err != nil {

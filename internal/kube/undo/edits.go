@@ -22,7 +22,7 @@ const maxRanges = 500
 func (o *observer) readEdits(ctx context.Context) error {
 	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision, IgnoreStatus: true}, make(map[string]*decide.Change)
 	selective := len(o.By) > 0 || o.operation != nil
-	if selective { // any edit may be the one to go back to
+	if selective || o.Until != 0 { // any edit may be the one to go back to
 		s.Pick = past.PickEdits
 	}
 	for key, c := range o.changes {
@@ -66,7 +66,7 @@ func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLin
 		e.After.Version = retain(v)
 	}
 	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted) // it may be the first readable copy
-	if n := len(c.Edits); n > 0 && continues(c.Edits[n-1], e) && !rewrite {
+	if n := len(c.Edits); n > 0 && o.continues(c.Edits[n-1], e) && !rewrite {
 		c.Edits[n-1].After = e.After
 		return
 	}
@@ -77,9 +77,10 @@ func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLin
 }
 
 // continues reports whether two edits can be one. A lock may have thousands.
-func continues(a, b decide.Edit) bool {
+func (o *observer) continues(a, b decide.Edit) bool {
 	sameWriter := slices.Equal(a.By, b.By) && a.User == b.User && a.InOperation == b.InOperation
-	return a.Event == writers.Changed && b.Event == writers.Changed && a.Gap == b.Gap && sameWriter
+	samePeriod := a.Gap == b.Gap && a.IsLater(o.Until) == b.IsLater(o.Until)
+	return a.Event == writers.Changed && b.Event == writers.Changed && samePeriod && sameWriter
 }
 
 // decodeEdits decodes each value once. Most are the earlier or the current one.

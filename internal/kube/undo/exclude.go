@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -59,21 +61,52 @@ func (o *observer) checkExclusions(ctx context.Context) error {
 	return nil
 }
 
-func (o *observer) knows(ctx context.Context, x exclusion) (known bool, err error) {
-	writer := writers.Names{x.word}
-	if len(x.targets) > 0 && !strings.Contains(x.word, "/") || writer.Match() {
+func (o *observer) knows(ctx context.Context, x exclusion) (bool, error) {
+	if isType := len(x.targets) > 0 && !strings.Contains(x.word, "/"); isType || o.hasWritten(x.word) {
 		return true, nil
 	}
-	for _, c := range o.changes {
-		if writer.Match(c.Subject().Managers...) || slices.ContainsFunc(c.Edits, func(e decide.Edit) bool { return writer.Match(e.By...) }) {
-			return true, nil
-		}
-	}
-	if known, err = o.HasVersions(ctx, o.where(x.matches)); known || err != nil {
+	if known, err := o.HasVersions(ctx, o.where(x.matches)); known || err != nil {
 		return known, err
 	}
-	err = o.Live(ctx, past.In(past.Prefix(o.Prefix)), 0, func(v *past.Version) error {
-		known = known || writer.Match(kubemeta.Read(v.Value).Managers()...)
+	return o.writesElsewhere(ctx, x.word)
+}
+
+// checkWriters refuses a name in Request.By that means nothing. A typo must not look like a finished undo.
+func (o *observer) checkWriters(ctx context.Context) error {
+	for _, name := range o.By {
+		usual := writers.Names{name}.Match("kubectl", "helm", decide.FieldManager, apply.FieldManager)
+		if usual || strings.TrimSpace(name) == "" || o.hasWritten(name) {
+			continue
+		}
+		if known, err := o.writesElsewhere(ctx, name); !known {
+			return cmp.Or(err, query.ErrArgument.Errorf("cannot select %q: no writer has that name, and no user in an audit log of this period", name))
+		}
+	}
+	return nil
+}
+
+// hasWritten reports whether a name selects a writer or user of the changes.
+func (o *observer) hasWritten(name string) bool {
+	names := writers.Names{name}
+	wrote := func(e decide.Edit) bool { return names.MatchWrite(e.User, e.By) }
+	return names.Match() || slices.ContainsFunc(o.cluster.Changes, func(c *decide.Change) bool {
+		return names.Match(c.Subject().Managers...) || slices.ContainsFunc(c.Edits, wrote)
+	})
+}
+
+// writesElsewhere searches all current objects, and then all changes since the revision.
+func (o *observer) writesElsewhere(ctx context.Context, name string) (known bool, err error) {
+	names, all := writers.Names{name}, past.In(past.Prefix(o.Prefix))
+	err = o.Live(ctx, all, 0, func(v *past.Version) error {
+		known = known || names.Match(kubemeta.Read(v.Value).Managers()...)
+		return nil
+	})
+	if known || err != nil {
+		return known, err
+	}
+	all.After, all.Pick = o.Revision, past.PickActivity
+	_, err = o.Log(ctx, all, true, func(lines []*query.LogLine) error {
+		known = known || slices.ContainsFunc(lines, func(l *query.LogLine) bool { return l.IsBy(names) })
 		return nil
 	})
 	return known, err

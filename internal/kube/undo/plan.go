@@ -48,8 +48,9 @@ type Request struct {
 	Targets  query.Targets // empty: the store's namespace with its Helm releases, or all namespaces
 	Revision int64
 	Time     time.Time     // by which the user has selected that revision, or zero
+	Until    int64         // the last revision to take back; 0: the newest
 	By       writers.Names // empty: all
-	Exclude  []string      // types, TYPE/NAME, and names of objects or writers
+	Exclude  []string      // types, TYPE/NAME, and names of objects, writers or users
 	Include  []decide.Reason
 
 	// Operation, unless it is 0, is the revision of a write whose operation alone goes back. It replaces Revision and By.
@@ -64,6 +65,7 @@ type Plan struct {
 	Revision int64
 	Time     time.Time // of that revision; zero if it is unknown
 	Newest   int64     // the revision that it starts from
+	Until    int64     // the last revision that it takes back
 
 	Operation *operations.Operation // nil unless one was requested
 
@@ -94,9 +96,10 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 		served: make(map[*decide.Step]map[string]any), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
 	}
 	p.Newest, _ = store.Revisions()
+	p.Until = cmp.Or(r.Until, p.Newest)
 	request := &decide.Request{
 		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil,
-		NotBy: r.Exclude, Include: r.Include, Unretainable: r.Unretainable,
+		Until: r.Until, NotBy: r.Exclude, Include: r.Include, Unretainable: r.Unretainable,
 	}
 	if p.Plan, err = decide.New(request, &o.cluster); err != nil {
 		return nil, err

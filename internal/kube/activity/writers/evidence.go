@@ -15,9 +15,10 @@ const (
 
 // Evidence has what a store shows of its writers. It is used by one goroutine.
 type Evidence struct {
-	verdicts  map[string]*Verdict // those that hold for any object, by writer; nil if there is none yet
-	rewritten map[string]bool     // keys that keep changing without a recorded writer
-	runs      map[string]map[string]run
+	verdicts   map[string]*Verdict // those that hold for any object, by writer; nil if there is none yet
+	rewritten  map[string]bool     // keys that keep changing without a recorded writer
+	runs       map[string]map[string]run
+	installers map[string]bool // they have deployed a Lease without holding it
 }
 
 // run counts the latest edits of one key by one writer.
@@ -28,7 +29,7 @@ type run struct {
 
 // NewEvidence returns evidence that knows only names.
 func NewEvidence() *Evidence {
-	return &Evidence{make(map[string]*Verdict), make(map[string]bool), make(map[string]map[string]run)}
+	return &Evidence{make(map[string]*Verdict), make(map[string]bool), make(map[string]map[string]run), make(map[string]bool)}
 }
 
 func (e *Evidence) known(name string) (Verdict, bool) {
@@ -61,22 +62,28 @@ func (e *Evidence) add(v Verdict) {
 	}
 }
 
-// AddObject notes who has written the status of an object, or holds it as a Lease.
-func (e *Evidence) AddObject(title string, fields map[string]any) {
+// AddObject notes who has written the status of an object, or holds it as a Lease. rewritten is false for its first version.
+func (e *Evidence) AddObject(title string, fields map[string]any, rewritten bool) {
 	for _, entry := range model.Entries(fields) {
 		name, spec := model.Manager(entry), model.FieldSet(entry, "f:spec")
 		switch {
 		case hasStatus(entry):
 			e.add(Verdict{name, WritesStatus, title})
-		case fields["kind"] == "Lease" && (spec["f:holderIdentity"] != nil || spec["f:renewTime"] != nil):
+		case fields["kind"] != "Lease":
+		case spec["f:holderIdentity"] != nil, spec["f:renewTime"] != nil:
 			e.add(Verdict{name, HoldsLease, title})
+		case rewritten && len(Managers(fields)) == 1 && !holdsMark(entry, deployMarks): // it has released its lock
+			e.add(Verdict{name, HoldsLease, title})
+		default:
+			e.installers[name] = true
 		}
 	}
 }
 
-// AddRenewals notes the writes to a Lease whose versions were only counted.
+// AddRenewals notes the writes to a Lease whose versions were only counted. One write must be
+// enough, because it was enough before a compaction dropped its version. It follows AddObject of the current Leases.
 func (e *Evidence) AddRenewals(title, writer string, count int64) {
-	if count >= rewrites { // a pipeline may install an empty Lease
+	if count >= rewrites || !e.installers[writer] {
 		e.add(Verdict{writer, HoldsLease, title})
 	}
 }

@@ -34,6 +34,7 @@ func TestJudge(t *testing.T) {
 	for _, name := range []string{"k0s", "argocd-application-controller"} {
 		e.AddRenewals("lease/a", name, rewrites)
 	}
+	e.AddObject("lease/a", parse(t, "kind: Lease, metadata: {managedFields: [{manager: x}]}"), false)
 	e.AddRenewals("lease/a", "x", 1)
 	for _, tt := range []struct {
 		resource, metadata string
@@ -100,7 +101,7 @@ func TestLeases(t *testing.T) {
 	for held, want := range map[string]bool{"Lease holderIdentity": true, "Lease renewTime": true, "Lease leaseDurationSeconds": false, "Ship renewTime": false} {
 		kind, field, _ := strings.Cut(held, " ")
 		e := NewEvidence()
-		e.AddObject("title", parse(t, "kind: "+kind+", metadata: {managedFields: [{manager: x, fieldsV1: {f:spec: {f:"+field+": {}}}}]}"))
+		e.AddObject("title", parse(t, "kind: "+kind+", metadata: {managedFields: [{manager: x, fieldsV1: {f:spec: {f:"+field+": {}}}}]}"), false)
 		if e.Settled("x") != want {
 			t.Errorf("%s: want %v", held, want)
 		}

@@ -25,6 +25,7 @@ type Command struct {
 	Objects   []string // empty: the whole namespace
 	Namespace string
 	Include   Reason
+	Unbounded bool // it takes back an earlier command of the same advice, and so cannot leave all later changes
 }
 
 // Advise adds advice, unless it has no command. It merges advice that has the same purpose.
@@ -84,6 +85,13 @@ func (d *decider) awaitDeletion(o *Object) Command {
 
 func (o *Object) undo(include Reason) Command {
 	return Command{Objects: []string{o.Ref}, Namespace: o.Namespace, Include: include}
+}
+
+// undoAdvised returns the command that brings an object back after the user has deleted it as advised.
+func (o *Object) undoAdvised() Command {
+	c := o.undo(Controlled)
+	c.Unbounded = true
+	return c
 }
 
 // advise adds the next steps, in the order in which they are safe to take.

@@ -109,10 +109,10 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 			store.Namespace, store.AllNamespaces = value, false
 		case "by":
 			r.By = append(r.By, value)
-		case "op": // counted from the moment
+		case "op", "until": // counted from the moment
 			n, err := strconv.ParseInt(value, 10, 64)
 			testaid.Must(h.t, err)
-			r.Operation = h.moment + n
+			*map[string]*int64{"op": &r.Operation, "until": &r.Until}[flag] = h.moment + n
 		case "refuse":
 			r.Unretainable = map[string]string{value: "forbidden"}
 		case "exclude":

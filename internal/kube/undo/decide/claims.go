@@ -99,7 +99,7 @@ func (d *decider) swapVolume(claim *item, volume *Live) Advice {
 	}
 	a.Commands = append(a.Commands, deletion)
 	if !fromTemplate { // otherwise its StatefulSet creates it, and it binds the reserved volume
-		a.Commands = append(a.Commands, claim.undo(Controlled))
+		a.Commands = append(a.Commands, claim.undoAdvised())
 	}
 	return a
 }

@@ -127,6 +127,9 @@ func (d *decider) planRevert(it *item) {
 	}
 	it.hasData = d.hasData(it)
 	r := it.revert(it.Now.Fields)
+	if it.rescued != "" {
+		r.kept = append(r.kept, kept{Later, it.rescued})
+	}
 	for _, k := range r.kept {
 		d.leave(k.reason, it, "keeps "+k.fields)
 	}

@@ -190,7 +190,7 @@ func (d *decider) addRemedies(o *Live) {
 		}
 		add(Advice{
 			Why:      "If the webhook cannot start, remove it until the undo is done; it checks nothing meanwhile",
-			Commands: []Command{o.kubectl("delete")}, Afterwards: []Command{o.undo(Controlled)},
+			Commands: []Command{o.kubectl("delete")}, Afterwards: []Command{o.undoAdvised()},
 		}, unreachable)
 	}
 }

@@ -2,7 +2,7 @@
 //
 // New takes these steps:
 //
-//  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go).
+//  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go, later.go).
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go, secrets.go), and a suspended sync (sync.go).
 //  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
@@ -29,6 +29,7 @@ import (
 type Request struct {
 	Revision  int64
 	Time      time.Time     // of that revision; zero if it is unknown
+	Until     int64         // the last revision to take back; 0: the newest
 	Namespace string        // empty: all
 	By        writers.Names // empty: all
 	Operation bool          // only the edits that are InOperation
@@ -56,6 +57,7 @@ const (
 	OtherWriters Reason = "other writers"
 	Unattributed Reason = "unattributed"
 	Outside      Reason = "outside" // of the selection
+	Later        Reason = "later"   // than Request.Until
 	Owners       Reason = "owners"
 	Encrypted    Reason = "encrypted"
 	Refused      Reason = "refused" // by the API server

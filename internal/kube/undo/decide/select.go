@@ -35,6 +35,7 @@ type item struct {
 	risk
 
 	generators []string // see findGenerators
+	rescued    string   // the fields that keepRescue has added to Then
 
 	// Converts means that its two API versions may have different fields, so it must be read and written in the earlier one.
 	Converts bool
@@ -50,7 +51,7 @@ func (d *decider) newItem(c *Change) *item {
 	switch {
 	case d.protected(c):
 		it.skip = Protected
-	case c.Excluded, d.NotBy.Match() && slices.ContainsFunc(c.Edits, func(e Edit) bool { return len(e.By) == 0 }):
+	case c.Excluded, slices.ContainsFunc(c.Edits, d.excludesWhole):
 		it.skip = Excluded
 	case len(d.By) > 0, d.Operation:
 		it.attribute()
@@ -58,8 +59,16 @@ func (d *decider) newItem(c *Change) *item {
 	if it.Then.Terminating() { // its deletion was already decided
 		it.Then = State{}
 	}
+	it.keepRescue()
 	it.findGenerators()
 	return it
+}
+
+// excludesWhole reports whether an excluded edit keeps its whole object, because no field manager says which fields it has set.
+func (r *Request) excludesWhole(e Edit) bool {
+	byUser := e.User.Name != "" && r.NotBy.Match(e.User.Names()...)
+	unknown := len(e.By) == 0 && r.NotBy.Match()
+	return byUser || unknown
 }
 
 // chosen reports whether the user has picked this very change, and not only a period.
