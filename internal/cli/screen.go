@@ -76,6 +76,21 @@ func Truncate(text string, columns int) string {
 	return text
 }
 
+// Abbreviate shortens a user's name. It drops the issuer of an OIDC name first, which all users share, and then the middle.
+func Abbreviate(name string, columns int) string {
+	if issuer := strings.LastIndexAny(name, "#|"); Width(name) > columns && issuer >= 0 {
+		name = "…" + name[issuer:]
+	}
+	if Width(name) <= columns {
+		return name
+	}
+	start, end := Truncate(name, columns/2), []rune(name)
+	for len(end) > 0 && Width(start+string(end)) > columns {
+		end = end[1:]
+	}
+	return start + string(end)
+}
+
 // Clock formats a time in the zone of now, with the date unless that is the same.
 func Clock(at, now time.Time) string {
 	return strings.TrimPrefix(at.In(now.Location()).Format(time.DateTime), now.Format(time.DateOnly+" "))

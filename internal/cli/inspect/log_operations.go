@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/query"
+	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -54,9 +56,9 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		l.printLine("Not shown: %s; --summary -o wide lists them.", rest)
 	}
 	if n := len(report.Operations); n > 0 {
-		arguments := operationArguments(all, report.Operations[n-1])
-		cli.Printf(l.cmd, "A row's objects:  keelson log%s", arguments)
-		l.printUndo(all, report.Operations[n-1], arguments)
+		op := lastUndoable(ctx, all, report.Operations...)
+		cli.Printf(l.cmd, "A row's objects:  keelson log%s", operationArguments(all, cmp.Or(op, report.Operations[n-1])))
+		l.printUndo(all, op)
 	}
 	return true, nil
 }
@@ -90,7 +92,7 @@ func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets
 		cli.Printf(l.cmd, "%s", fit("  "+o.Cells(0)[3], o.Details(), l.columns()))
 	}
 	cli.Printf(l.cmd, "")
-	l.printUndo(all, op, operationArguments(all, op))
+	l.printUndo(all, lastUndoable(ctx, all, op))
 	return nil
 }
 
@@ -99,9 +101,26 @@ func operationArguments(all *source.Reader, op *operations.Operation) string {
 	return fmt.Sprint(all.Scope(), " --operation=", op.Writes[0].Revision, all.SourceFlags("since"))
 }
 
-func (l *logger) printUndo(all *source.Reader, op *operations.Operation, arguments string) {
-	if all.InUse && !all.Raw && strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
-		cli.Printf(l.cmd, "To take it back:  keelson undo%s", arguments)
+// lastUndoable returns the newest of the last few operations whose undo would do something, or nil.
+// If there is no plan, undo itself says why, or finds one in the backups.
+func lastUndoable(ctx context.Context, all *source.Reader, ops ...*operations.Operation) *operations.Operation {
+	const most = 5
+	store := *all.Store
+	store.Audit, store.Warn = nil, func(string) {}
+	for _, op := range slices.Backward(ops[max(len(ops)-most, 0):]) {
+		if !all.InUse || all.Raw || !strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
+			continue
+		}
+		if plan, err := undo.New(ctx, &store, undo.Request{Found: op}); err != nil || len(plan.Steps)+len(plan.Advice)+len(plan.Problems) > 0 {
+			return op
+		}
+	}
+	return nil
+}
+
+func (l *logger) printUndo(all *source.Reader, op *operations.Operation) {
+	if op != nil {
+		cli.Printf(l.cmd, "To take it back:  keelson undo%s", operationArguments(all, op))
 	}
 }
 
@@ -132,7 +151,7 @@ func (l *logger) printRows(all *source.Reader, ops ...*operations.Operation) {
 	for _, op := range ops {
 		first, d := op.Writes[0], op.Describe()
 		addGaps(first.Revision)
-		user := cli.Truncate(escape(cmp.Or(d.User.String(), "unknown")), l.columns()/4)
+		user := cli.Abbreviate(escape(cmp.Or(d.User.String(), "unknown")), l.columns()/4)
 		rows = append(rows, operationRow{[3]string{fmt.Sprint(first.Revision), timeOf(first.LogLine), user}, d})
 	}
 	addGaps(math.MaxInt64)

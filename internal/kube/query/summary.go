@@ -36,6 +36,8 @@ const (
 type Summary struct {
 	// OnEdit, if set, receives each change that a person or pipeline may have made, whoever was selected.
 	OnEdit func(*LogLine)
+	// OnRoutine, if set, receives the other changes.
+	OnRoutine func(*LogLine)
 
 	inquiry *Inquiry
 	by      writers.Names
@@ -66,6 +68,8 @@ func (m *Summary) add(l *LogLine) {
 		if m.OnEdit != nil {
 			m.OnEdit(l)
 		}
+	} else if m.OnRoutine != nil && l.Thinned == 0 {
+		m.OnRoutine(l)
 	}
 	if !l.IsBy(m.by) {
 		return

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -20,6 +21,11 @@ type Ties struct {
 	Release helm.Release
 	Hook    bool
 	Status  helm.Status // if it is the record of a release
+
+	Trackers []gitops.Link
+	// For a sync:
+	Identities []gitops.Link
+	Progress   gitops.Progress
 }
 
 func tiesOf(e *Entry) Ties {
@@ -30,6 +36,7 @@ func tiesOf(e *Entry) Ties {
 	t := Ties{
 		UID: model.UID(fields), Terminating: !change.DeletionBegan(fields).IsZero(),
 		Release: helm.ReleaseOf(fields), Hook: helm.IsHook(fields), Status: helm.StatusOf(fields),
+		Trackers: gitops.Trackers(fields), Identities: gitops.Identities(e.Group(), fields), Progress: gitops.ProgressOf(e.Group(), fields),
 	}
 	for _, ref := range model.Owners(fields) {
 		t.Owners = append(t.Owners, nested.String(ref, "uid"))

@@ -46,10 +46,11 @@ func observe(ctx context.Context, store *query.Store, r Request) (*observer, err
 }
 
 func (o *observer) readOperation(ctx context.Context) (err error) {
-	if o.Operation == 0 {
-		return nil
+	o.operation = o.Found
+	if o.Operation != 0 {
+		o.operation, err = operations.Find(ctx, o.Store, o.Targets, o.Operation)
 	}
-	if o.operation, err = operations.Find(ctx, o.Store, o.Targets, o.Operation); err == nil {
+	if o.operation != nil {
 		first := o.operation.Writes[0]
 		o.Revision = cmp.Or(first.Since, first.Revision-1)
 	}

@@ -161,18 +161,23 @@ func (op *Operation) Describe() Description {
 	d := Description{User: op.actor.user, Deletes: slices.ContainsFunc(all, func(o *Object) bool { return o.Effect == deleted })}
 	effect, namespace := shared(all, func(o *Object) string { return o.Effect }), shared(all, func(o *Object) string { return o.Namespace })
 	count := query.Count(len(all), "object", "objects")
+	first := slices.IndexFunc(all, func(o *Object) bool { return o.Key() == op.Writes[0].Key() })
 	switch {
 	case op.record != nil:
 		d.Headline = fmt.Sprintf("%s %s/%s%s, %s", cmp.Or(helmVerbs[op.action], changed), op.release.Namespace, op.release.Name, op.outcome(), count)
 		d.Details = details(all, op.release.Namespace, map[helm.Status]string{helm.Installing: created, helm.Uninstalling: deleted}[op.action])
+	case op.run != nil:
+		d.Headline, d.Details = fmt.Sprintf("synced %s, %s", op.run, count), details(all, namespace, "")
 	case len(all) == 1:
 		d.Headline = effect + " " + all[0].label("") + unfinished(all[0].Pending())
 		if len(all[0].fields) > 0 {
 			d.Details = details(all, namespace, effect)
 		}
+	case first >= 0 && all[first].Effect == deleted && all[first].sync.Name != "":
+		d.Headline = all[first].deletedWith(len(all) - 1)
+		d.Details = details(slices.Delete(all, first, first+1), "", deleted)
 	case effect == deleted && all[0].isContainer():
-		d.Headline = "deleted " + all[0].label("") + unfinished(all[0].Pending()) + " with " + query.Count(len(all)-1, "object", "objects")
-		d.Details = details(all[1:], all[0].name, effect)
+		d.Headline, d.Details = all[0].deletedWith(len(all)-1), details(all[1:], all[0].name, effect)
 	default:
 		d.Headline = cmp.Or(effect, changed) + " " + count
 		if namespace != "" {
@@ -182,6 +187,10 @@ func (op *Operation) Describe() Description {
 	}
 	d.Headline = strings.TrimPrefix(op.program()+" "+d.Headline, " ")
 	return d
+}
+
+func (o *Object) deletedWith(others int) string {
+	return "deleted " + o.label("") + unfinished(o.Pending()) + " with " + query.Count(others, "object", "objects")
 }
 
 func (op *Operation) program() string {

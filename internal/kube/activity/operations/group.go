@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
@@ -32,6 +33,8 @@ type Operation struct {
 	release helm.Release
 	action  helm.Status // with which it began
 	record  *Write      // the latest write to the record that had that status
+
+	run *run // if it is a sync
 }
 
 // Has reports whether the operation has made the write at a revision.
@@ -85,17 +88,25 @@ type grouper struct {
 	latest   map[actor]*Operation
 	releases map[helm.Release]*Operation
 	deleting map[string]*Operation // by the identities of the objects that it has deleted
+	runs     map[gitops.Link]*run  // the latest of each sync
+	written  map[string]*Operation // the latest that has written an ApplicationSet, by its UID
 }
 
 // group assigns each write to the first of these that applies:
 //
-//  1. the operation that has deleted its object, or that object's owner, namespace or definition
-//  2. the run of Helm that is at work on its release
-//  3. the command of the same user and program that has just written
-//  4. a new operation
+//  1. the operation that has deleted its object, or that object's owner, sync, namespace or definition
+//  2. the run of the sync that tracks its object
+//  3. the run of Helm that is at work on its release
+//  4. the command of the same user and program that has just written
+//  5. a new operation
 func group(writes []*Write) []*Operation {
 	g := &grouper{latest: make(map[actor]*Operation), releases: make(map[helm.Release]*Operation), deleting: make(map[string]*Operation)}
+	g.runs, g.written = make(map[gitops.Link]*run), make(map[string]*Operation)
 	for _, w := range writes {
+		g.followSync(w)
+		if w.onlyExplains() {
+			continue
+		}
 		op := g.deletionOf(w)
 		if op == nil {
 			op = g.commandOf(w)
@@ -104,6 +115,9 @@ func group(writes []*Write) []*Operation {
 		g.previous = op
 		op.Writes = append(op.Writes, w)
 		op.edited[w.Key()] = true
+		if w.sync.Resource == gitops.ApplicationSets {
+			g.written[w.Ties.UID] = op
+		}
 		for _, id := range w.identities() {
 			switch w.Event() {
 			case writers.Deleted:
@@ -122,6 +136,9 @@ func (w *Write) identities() []string {
 	ids := []string{w.Key(), cmp.Or(w.Ties.UID, w.Key())}
 	if w.isContainer() {
 		ids = append(ids, w.resource.Kind+"/"+w.name)
+	}
+	for _, link := range w.Ties.Identities {
+		ids = append(ids, link.String())
 	}
 	return ids
 }
@@ -148,7 +165,7 @@ func (g *grouper) deletionOf(w *Write) *Operation {
 			return op
 		}
 	}
-	return nil
+	return g.cascadeOf(w)
 }
 
 func (op *Operation) canLastUntil(w *Write) bool {
@@ -169,6 +186,9 @@ func (w *Write) follows(earlier *Write) bool {
 }
 
 func (g *grouper) commandOf(w *Write) *Operation {
+	if op := g.syncRunOf(w); op != nil {
+		return op
+	}
 	if op := g.helmRunOf(w); op != nil {
 		return op
 	}

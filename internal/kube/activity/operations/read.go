@@ -1,7 +1,7 @@
 // Package operations groups the writes of people and pipelines by the command that made them,
-// such as a Helm upgrade, a kubectl apply or the deletion of a namespace.
+// such as a Helm upgrade, a sync, a kubectl apply or the deletion of a namespace.
 //
-//	observe (read.go, warnings.go) ─▶ group (group.go, helm.go) ─▶ explain (describe.go, fields.go)
+//	observe (read.go, warnings.go) ─▶ group (group.go, helm.go, sync.go) ─▶ explain (describe.go, fields.go)
 //
 // The revision of any of its writes identifies an operation. Package writers says who is a person.
 package operations
@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -30,6 +31,10 @@ type Write struct {
 	at       time.Time
 	record   helm.Release // if the object is its record
 	fields   []field
+
+	sync    gitops.Link // if the object is one
+	trigger bool        // it only starts or ends a run of a sync
+	routine bool        // a controller has made it, or it is outside the selection; it only explains other writes
 }
 
 // Report has what happened in a period.
@@ -51,23 +56,39 @@ func Scope(o *query.Store, what query.Targets, named bool) past.Selection {
 // Read returns the selected changes. If by is set, it keeps the whole of each operation in which they had a part.
 func Read(ctx context.Context, o *query.Store, s past.Selection, by writers.Names) (*Report, error) {
 	selected, wider := func(key string) bool { return s.Match == nil || s.Match([]byte(key)) }, s
-	if s.Match != nil { // the deletion of a definition explains that of its resources
+	if s.Match != nil { // the deletion of a definition explains that of its resources, and a sync the writes to its objects
 		definitions := []byte(o.Prefix + "apiextensions.k8s.io/customresourcedefinitions/")
-		wider.Match = func(key []byte) bool { return s.Match(key) || bytes.HasPrefix(key, definitions) }
+		wider.Match = func(key []byte) bool {
+			return s.Match(key) || bytes.HasPrefix(key, definitions) || syncAt(o, string(key)).Name != ""
+		}
 	}
 	var writes []*Write
 	summary := o.NewSummary(by)
+	summary.OnRoutine = func(l *query.LogLine) {
+		if showsProgress(syncAt(o, l.Key()), l) {
+			w := newWrite(o, *l)
+			w.routine, writes = true, append(writes, w)
+		}
+	}
 	summary.OnEdit = func(l *query.LogLine) {
 		if selected(l.Key()) || l.Event() == writers.Deleted {
 			writes = append(writes, newWrite(o, *l))
+		} else {
+			summary.OnRoutine(l)
 		}
 	}
 	activities, _, err := summary.Read(ctx, wider, true)
 	if err != nil {
 		return nil, err
 	}
-	writes = slices.DeleteFunc(writes, func(w *Write) bool { return summary.ByController(w.LogLine) })
-	if err := complete(ctx, *o, writes); err != nil {
+	for _, w := range writes {
+		w.routine = w.routine || summary.ByController(w.LogLine)
+	}
+	writes = slices.DeleteFunc(writes, func(w *Write) bool { return w.routine && w.sync.Name == "" })
+	if err := complete(ctx, *o, slices.DeleteFunc(slices.Clone(writes), func(w *Write) bool { return w.routine })); err != nil {
+		return nil, err
+	}
+	if err := complete(ctx, *o, aroundRuns(writes)); err != nil {
 		return nil, err
 	}
 	all := slices.DeleteFunc(group(writes), func(op *Operation) bool {
@@ -75,7 +96,7 @@ func Read(ctx context.Context, o *query.Store, s past.Selection, by writers.Name
 			!slices.ContainsFunc(op.Writes, func(w *Write) bool { return w.IsBy(by) })
 	})
 	r := &Report{Operations: all, Activities: slices.DeleteFunc(activities, func(a *query.Activity) bool { return !selected(a.Key()) })}
-	for _, w := range writes {
+	for _, w := range slices.DeleteFunc(writes, func(w *Write) bool { return w.routine }) {
 		r.Writers = append(r.Writers, cmp.Or(w.User.String(), writers.Text(w.By)))
 		r.Encrypted = r.Encrypted || w.Ties.Encrypted
 	}
@@ -103,7 +124,9 @@ func complete(ctx context.Context, o query.Store, writes []*Write) error {
 		for _, l := range lines {
 			if w := brief[l.Revision]; w != nil && w.Key() == l.Key() {
 				l.User = w.User
-				*w = *newWrite(&o, *l)
+				full := newWrite(&o, *l)
+				full.routine = w.routine
+				*w = *full
 			}
 		}
 		return nil
@@ -119,6 +142,10 @@ func newWrite(o *query.Store, l query.LogLine) *Write {
 			w.fields = append(w.fields, fieldsOf(f.Path, f.Before, f.After)...)
 		}
 	}
+	w.sync = syncAt(o, l.Key())
+	all := len(w.fields)
+	w.fields = slices.DeleteFunc(w.fields, func(f field) bool { return isTrigger(e.Group(), f.path) })
+	w.trigger = all > 0 && len(w.fields) == 0
 	l.Fields = nil // their values may be large
 	return w
 }

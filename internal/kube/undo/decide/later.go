@@ -17,12 +17,13 @@ func (e Edit) IsLater(until int64) bool { return until != 0 && e.Revision > unti
 // An object of the incident still returns if it was deleted since, or if a sync has spoiled it again: the next steps rely on that.
 func (it *item) keepRescue() {
 	until := it.request.Until
-	if until == 0 || it.skip != "" || len(it.Edits) == 0 {
+	if until == 0 || it.skip != "" {
 		return
 	}
-	earlier, bystander := it.Then.Fields, it.Edits[0].IsLater(until)
+	goesBack := func(e Edit) bool { return it.reasonToLeave(e.Event, e.By) == "" }
+	earlier, bystander := it.Then.Fields, !slices.ContainsFunc(it.Edits, func(e Edit) bool { return !e.IsLater(until) && goesBack(e) })
 	for _, e := range it.Edits {
-		if !e.IsLater(until) || it.onlySuspends(e) || it.reasonToLeave(e.Event, e.By) != "" {
+		if !e.IsLater(until) || !goesBack(e) || it.onlySuspends(e) {
 			continue
 		}
 		repeats := slices.ContainsFunc(e.By, writers.IsOwn) || it.reapplies(e)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 )
 
@@ -27,7 +28,7 @@ func (it *item) findGenerators() {
 		if len(suspects) == 0 || e.Gap {
 			suspects = slices.Concat(suspects, it.subject.Managers)
 		}
-		if len(suspects) == 0 {
+		if len(suspects) == 0 && len(gitops.Trackers(it.Newest())) == 0 {
 			suspects = []string{""}
 		}
 		for _, name := range suspects {
