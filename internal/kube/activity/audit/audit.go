@@ -1,7 +1,7 @@
 // Package audit finds the users behind stored writes in kube-apiserver's audit log.
 //
 // At the level Metadata, an event has no resource version. A write is therefore matched by its object,
-// time, verb and field manager (match.go). Only the parts of the files around the writes are read (files.go),
+// time, verb and field manager (match.go). Only the parts of ordered files around the writes are read (files.go),
 // and only the requests that may have made one are kept, so memory does not grow with the log.
 //
 // Invariant: a write gets a user only if every request that may have made it is from that user.

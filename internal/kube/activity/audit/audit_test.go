@@ -160,6 +160,8 @@ func TestFiles(t *testing.T) {
 	al, bo := line("al delete"), line("bo delete")
 	block := func(at string) string { return strings.Repeat(line("cy get at="+at), 5000) }
 	early, late := block("-1h"), block("1h")
+	large := func(text string) string { return strings.Repeat(text, 4) } // so that the file is sampled
+	list := `{"kind":"EventList","items":[` + strings.TrimSpace(line("cy get at=-1h")) + "," + strings.TrimSpace(al) + "]}"
 	cut := packed(al + block("1s"))
 	for _, tt := range []struct {
 		name          string
@@ -175,14 +177,26 @@ func TestFiles(t *testing.T) {
 		{"spaces, and no last newline", files{"a": strings.TrimSpace(strings.ReplaceAll(al, `":`, `": `))}, "a", "al"},
 		{"a container's log, with torn lines", files{"a": bo[50:] + "2026-01-02T12:00:00Z stdout F " + al + bo[:200]}, "a", "al"},
 		{"a very long line", files{"a": line("cy get") + strings.Repeat("x", 9<<20) + "\n" + al}, "a", "al"},
-		{"across two blocks", files{"a": early[:4<<20-100] + "\n" + al + late}, "a", "al"},
+		{"across two blocks", files{"a": early[:4<<20-100] + "\n" + al + large(late)}, "a", "al"},
 		{"joined logs", files{"a": late + al + early}, "a", "al"},
+		{"joined logs of the same hours", files{"a": early[:3<<20] + "\n" + al + early + late}, "a", "al"},
+		{"large ones", files{"a": large(block("-2h")) + block("-5m")[:1<<20] + "\n" + al + large(early)}, "a", "al"},
+		{"compressed ones", files{"a.gz": packed(late + al)}, "a.gz", "al"},
+		{"the newest first", files{"a": large(late) + al + early}, "a", "al"},
+		{"a webhook's lists", files{"a": `{"kind":"EventList","items":[]}` + list + "\n"}, "a", "al"},
+		{"a compressed list", files{"a": packed(list)}, "a", "al"},
+		{"an indented list", files{"a": strings.NewReplacer(",", ",\n  ", "{", "{\n  ").Replace(list)}, "a", "al"},
+		{"journalctl, Docker or logcli as JSON", files{"a": fmt.Sprintf(`{"PRIORITY":"6","MESSAGE":%q}`, al)}, "a", "al"},
+		{"logcli", files{"a": `2026-01-02T12:00:00Z {job="audit"} ` + al}, "a", "al"},
+		{"Fluent Bit", files{"a": `audit: [1767355200.1, {"log":` + strings.TrimSpace(al) + "}]\n"}, "a", "al"},
+		{"wrapped twice", files{"a": fmt.Sprintf(`{"line":%q}`, fmt.Sprintf(`{"log":%q}`, al))}, "a", "al"},
+		{"an event in a request's body", files{"a": `{"log":{"requestObject":` + strings.TrimSpace(bo) + "," + strings.TrimSpace(al)[1:] + "}"}, "a", "al"},
 		{"still being compressed", files{"a": cut[:len(cut)-100]}, "a", "warning; al"},
 
 		// A misplaced event shows what is not read.
-		{"blocks of other times", files{"a": line("cy get at=-2h") + bo + early + al + late + bo + late}, "a", "al"},
+		{"blocks of other times", files{"a": early + bo + early + al + late + bo + large(late)}, "a", "al"},
 		{"an earlier file", files{"a": al, "a-2026-01-02T11-30-00.000.gz": packed(line("cy get at=-1h") + bo)}, "a", "al"},
-		{"the rest of a compressed file", files{"a": packed(al + line("cy get at=1h") + bo)}, "a", "al"},
+		{"the rest of a rotated file", files{"a.log": "", "a.log.1.gz": packed(al + line("cy get at=1h") + bo)}, "a.log", "al"},
 
 		{"missing", nil, "a", "/a: file does not exist"},
 		{"the policy", files{"a": "kind: Policy"}, "a", "/a: it has no audit events in kube-apiserver's default format, JSON"},

@@ -21,7 +21,10 @@ import (
 
 const (
 	// A plain file is read in blocks, each of which is dated by its first event.
-	blockSize = 4 << 20
+	blockSize = 512 << 10
+	// A smaller file is read whole. A block of a quiet log spans hours, and could hide the seam of joined logs.
+	minSampled = 16 << 20
+	maxLine    = 8 << 20
 	// An event is logged when its request completes, which takes at most a minute.
 	logDelay = 65 * time.Second
 	// disorder is how far events may be out of order, including clockSkew.
@@ -39,7 +42,7 @@ func periodOf(writes []Write) (p period) {
 	return p
 }
 
-// needs reports whether events between two times can matter. If the times are out of order, as in joined files, any can.
+// needs reports whether events between two times can matter. If the times are unknown or out of order, any can.
 func (p period) needs(from, to time.Time) bool {
 	i, _ := slices.BinarySearchFunc(p, from.Add(-logDelay), time.Time.Compare)
 	return to.Before(from) || to.IsZero() || i < len(p) && p[i].Before(to.Add(disorder))
@@ -75,6 +78,8 @@ var rotationStamp = regexp.MustCompile(`-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}`)
 
 // rotationSuffix is what logrotate and gzip add.
 var rotationSuffix = regexp.MustCompile(`([.-]\d+)?(\.gz)?$`)
+
+var byLogrotate = regexp.MustCompile(`\.log[.-]\d+(\.gz)?$`)
 
 func expand(pattern string) (names []string, _ error) {
 	info, err := os.Stat(pattern)
@@ -114,7 +119,7 @@ func check(name string) error {
 		return err
 	}
 	defer func() { _ = file.Close() }()
-	if text, _ := content(file); info.Size() > 0 && firstTime(text).IsZero() {
+	if info.Size() > 0 && layoutOf(file) == noEvents {
 		return errNoEvents
 	}
 	return nil
@@ -134,17 +139,22 @@ func content(file io.ReaderAt) (_ io.Reader, compressed bool) {
 // firstTime returns zero if the first block has no event.
 func firstTime(r io.Reader) (at time.Time) {
 	_ = eachLine(io.LimitReader(r, blockSize), 4<<10, func(line []byte) bool { // a scan reports the error
-		if e := parse(line); e != nil {
-			at = e.StageTimestamp
+		if at = timeOf(line); at.IsZero() && bytes.Contains(line, []byte(idField)) {
+			at = cmp.Or(parse(line), new(event)).StageTimestamp
 		}
 		return at.IsZero()
 	})
 	return at
 }
 
+// timeOf returns zero if a line is not formatted as kube-apiserver does.
+func timeOf(line []byte) (at time.Time) {
+	_ = at.UnmarshalText(peek(line, `geTimestamp":"`))
+	return at
+}
+
 // eachLine calls fn until it returns false. A line that is longer than any write's event comes in pieces.
 func eachLine(r io.Reader, readSize int, fn func([]byte) bool) error {
-	const maxLine = 8 << 20
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, readSize), maxLine)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
@@ -179,12 +189,22 @@ func scan(ctx context.Context, name string, p period, fn func([]byte)) (damaged,
 		return nil, err
 	}
 	text, compressed := content(file)
-	if !compressed {
-		return nil, scanPlain(ctx, file, info.Size(), p, fn)
-	}
-	if p.needs(firstTime(text), lastTime(info)) {
+	rotated := rotationStamp.MatchString(info.Name()) || byLogrotate.MatchString(info.Name()) // so one server has written it, in order
+	switch layout := layoutOf(file); {
+	case layout == documents:
+		damaged = eachDocument(text, func(value []byte) bool {
+			fn(value)
+			return ctx.Err() == nil
+		})
+	case !compressed && layout == plain && (rotated || info.Size() >= minSampled):
+		return nil, scanBlocks(ctx, file, info.Size(), p, fn)
+	case !compressed:
+		return nil, cmp.Or(scanStream(ctx, text, p, false, fn), ctx.Err())
+	case !rotated || layout != plain:
+		damaged = scanStream(ctx, text, p, false, fn)
+	case p.needs(firstTime(text), lastTime(info)):
 		text, _ = content(file)
-		damaged = scanStream(ctx, text, p, fn)
+		damaged = scanStream(ctx, text, p, true, fn)
 	}
 	return damaged, ctx.Err()
 }
@@ -198,33 +218,46 @@ func lastTime(info os.FileInfo) time.Time {
 	return info.ModTime()
 }
 
-func scanPlain(ctx context.Context, file io.ReaderAt, size int64, p period, fn func([]byte)) (err error) {
-	next := firstTime(from(file, 0))
-	for offset := int64(0); offset < size && err == nil; offset += blockSize {
-		first := next
-		if next = firstTime(from(file, offset+blockSize)); !p.needs(first, next) {
-			continue
+// scanBlocks skips the blocks of other times, unless their dates show that the file is out of order.
+func scanBlocks(ctx context.Context, file io.ReaderAt, size int64, p period, fn func([]byte)) (err error) {
+	var dates []time.Time
+	var newest time.Time
+	for offset := int64(0); offset < size; offset += blockSize {
+		at := firstTime(from(file, offset))
+		if !at.IsZero() && newest.Sub(at) > disorder {
+			return cmp.Or(scanStream(ctx, from(file, 0), p, false, fn), ctx.Err())
 		}
-		left := blockSize
-		err = eachLine(from(file, offset), readSize, func(line []byte) bool {
-			fn(line)
-			left -= len(line)
-			return left > 0
-		})
-		err = cmp.Or(err, ctx.Err())
+		if at.After(newest) {
+			newest = at
+		}
+		dates = append(dates, at)
 	}
-	return err
+	dates = append(dates, time.Time{})
+	for first, end := 0, 0; first < len(dates)-1 && err == nil; first = end + 1 {
+		end = first
+		for end < len(dates)-1 && (end == 0 || p.needs(dates[end], dates[end+1])) { // the first block may hide a short log
+			end++
+		}
+		if left := int64(end-first) * blockSize; left > 0 {
+			err = eachLine(from(file, int64(first)*blockSize), readSize, func(line []byte) bool {
+				fn(line)
+				left -= int64(len(line))
+				return left > 0 && ctx.Err() == nil
+			})
+		}
+	}
+	return cmp.Or(err, ctx.Err())
 }
 
-// scanStream cannot seek, but it parses only the lines in the period, and stops after them.
-func scanStream(ctx context.Context, text io.Reader, p period, fn func([]byte)) error {
+// scanStream does not seek, but it parses only the lines in the period. In an ordered file, it stops after them.
+func scanStream(ctx context.Context, text io.Reader, p period, ordered bool, fn func([]byte)) error {
 	end := p[len(p)-1].Add(logDelay)
 	return eachLine(text, readSize, func(line []byte) bool {
-		var at time.Time
-		_ = at.UnmarshalText(peek(line, `geTimestamp":"`)) // a line without a time is needed
-		if p.needs(at, at) {
+		at := timeOf(line)
+		if p.needs(at, at) || isBatch(line) {
 			fn(line)
 		}
-		return !at.After(end) && ctx.Err() == nil
+		done := ordered && at.After(end)
+		return !done && ctx.Err() == nil
 	})
 }

@@ -37,17 +37,22 @@ func newMatcher(writes []Write) *matcher {
 }
 
 func (m *matcher) addLine(line []byte) {
-	if verb := peek(line, `verb":"`); verb != nil && !slices.Contains(writeVerbs, string(verb)) {
+	if m.irrelevant(line) && !isBatch(line) {
 		return
 	}
-	if resource := peek(line, `Ref":{"resource":"`); resource != nil && !m.resources[string(resource)] {
-		return
-	}
-	if e := parse(line); e != nil {
+	for _, e := range eventsIn(line) {
 		if r := e.request(); r != nil {
 			m.add(r)
 		}
 	}
+}
+
+func (m *matcher) irrelevant(line []byte) bool {
+	if verb := peek(line, `verb":"`); verb != nil && !slices.Contains(writeVerbs, string(verb)) {
+		return true
+	}
+	resource := peek(line, `Ref":{"resource":"`)
+	return resource != nil && !m.resources[string(resource)]
 }
 
 // add treats a request without a name as one for any object of its collection: the API server may have generated the name.
