@@ -237,6 +237,9 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 		u.commands.flags += " --yes"
 	}
 	omitted := []string{"at", "revision", untilFlag, "operation", "by", "include", "partial", "yes", "output", source.AuditFlag}
+	if all.Audit != nil { // without the log, an excluded user would count as a typo
+		omitted = append(omitted, "exclude")
+	}
 	var scope string
 	if plan.Operation != nil && len(u.request.Targets) == 0 {
 		omitted, scope = append(omitted, "namespace", "all-namespaces"), " -A"

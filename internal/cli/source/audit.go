@@ -1,6 +1,7 @@
 package source
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/userpath"
@@ -15,11 +16,12 @@ const AuditFlag = "audit-log"
 // AddAuditFlag lets a command name the users behind changes.
 func (o *Flags) AddAuditFlag() {
 	o.cmd.Flags().StringSliceVar(&o.auditFiles, AuditFlag, nil,
-		"name the users from these audit logs of kube-apiserver: `files`, whose rotated files are read too, directories or patterns")
+		"name the users from these audit logs of kube-apiserver: `files`, whose rotated files are read too, directories or patterns; "+
+			"or none (default the log of this node's kube-apiserver)")
 }
 
 func (o *Flags) openAudit() (err error) {
-	if !o.cmd.Flags().Changed(AuditFlag) || o.audit != nil {
+	if !o.cmd.Flags().Changed(AuditFlag) || o.audit != nil || slices.Equal(o.auditFiles, []string{"none"}) {
 		return nil
 	}
 	var patterns []string
@@ -35,7 +37,7 @@ func (o *Flags) openAudit() (err error) {
 	if len(patterns) == 0 {
 		return config.Usagef("--%s is empty", AuditFlag)
 	}
-	if o.audit, err = audit.Open(patterns, func(text string) { o.once(cli.Warnf, escape(text)) }); err != nil {
+	if o.audit, err = audit.Open(patterns, o.warnOnce); err != nil {
 		return config.Usagef("--%s: %s", AuditFlag, err)
 	}
 	return nil

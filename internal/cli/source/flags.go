@@ -49,6 +49,7 @@ type Flags struct {
 
 	auditFiles []string
 	audit      *audit.Log // set by Open
+	adoption   sync.Once
 }
 
 const defaultSource = "(default " + cli.DefaultServer + ", the installed service, or the datastore of this kubeadm, k3s or k0s node)"
@@ -70,7 +71,7 @@ func AddFlags(cmd *cobra.Command, environ []string) *Flags {
 		return f.Set("from", address)
 	})
 	f.StringVar(&o.prefix, "etcd-prefix", "/registry", "`prefix` of kube-apiserver's keys; by default it is detected if /registry has no objects")
-	f.StringVar(&o.Encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file`")
+	f.StringVar(&o.Encryption, "encryption-provider-config", "", "kube-apiserver's encryption configuration `file` (default this node's)")
 	f.Int64Var(&o.timeline, "timeline", 0, "read only the timeline with this `number` from a continuous backup")
 	f.String(cli.IdentityFlag, "", "`file` with the private keys of encrypted backups; or KEELSON_BACKUP_IDENTITY_FILE")
 	o.Access.Add(f)
@@ -174,6 +175,7 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
 		return nil, err
 	}
+	o.adoption.Do(o.adoptAPIFiles)
 	if err := o.openAudit(); err != nil {
 		return nil, err
 	}
@@ -187,7 +189,7 @@ func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
 		o.window.Since.Time = since.Add(-time.Second) // a full copy from that second may hide changes
 	}
 	// A shell turns --from *.db into one source and further arguments. A key may also be a file's name, so this only warns.
-	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && o.audit != nil {
+	if i := slices.IndexFunc(o.cmd.Flags().Args(), isFile); i >= 0 && len(o.auditFiles) > 0 {
 		cli.Warnf(o.cmd, "%s is a file, but is taken for a key or an object; write a pattern after an equals sign, as in --audit-log=audit*",
 			escape(o.cmd.Flags().Arg(i)))
 	} else if i >= 0 && len(o.From) > 0 {

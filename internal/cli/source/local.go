@@ -1,17 +1,22 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"syscall"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -50,9 +55,52 @@ func servesPlainText(ctx context.Context, c remote.Config) bool {
 // LocalKubeconfig returns the administrator's kubeconfig of this machine's control plane. It is empty if the user
 // has named a source, which may belong to another cluster.
 func (o *Flags) LocalKubeconfig() string {
-	if len(o.From) > 0 || cli.LookupEnviron(o.environ, config.EnvPrefix+"FROM")+cli.LookupEnviron(o.environ, cli.EtcdctlPrefix+"ENDPOINTS") != "" {
+	if o.namedSource() != "" {
 		return ""
 	}
 	plane, _ := switchover.FindControlPlane("") // zero if this user may not read it
 	return plane.Kubeconfig
 }
+
+// namedSource returns the first source that a flag or variable names, or "".
+func (o *Flags) namedSource() string {
+	from, endpoints := cli.LookupEnviron(o.environ, config.EnvPrefix+"FROM"), cli.LookupEnviron(o.environ, cli.EtcdctlPrefix+"ENDPOINTS")
+	return cmp.Or(cmp.Or(o.From...), from, endpoints)
+}
+
+// adoptAPIFiles uses the keys and the audit log of this machine's kube-apiserver, unless the source may belong
+// to another cluster. The user has not asked for them, so the command continues if they are unusable.
+func (o *Flags) adoptAPIFiles() {
+	if named := o.namedSource(); named != "" && cli.ServerLocation(named).Address != cli.PackagedServer {
+		return
+	}
+	report := func(what, name string, err error) {
+		if err != nil {
+			cli.Warnf(o.cmd, "cannot use kube-apiserver's %s %s: %s", what, escape(name), escape(err.Error()))
+		} else {
+			cli.Notef(o.cmd, "using kube-apiserver's %s %s", what, escape(name))
+		}
+	}
+	files, f := switchover.FindAPIFiles(""), o.cmd.Flags()
+	if files.Encryption != "" && !f.Changed("encryption-provider-config") {
+		text, err := os.ReadFile(files.Encryption)
+		if err == nil {
+			_, err = object.ReadKeys(text)
+		}
+		if err == nil {
+			err = f.Set("encryption-provider-config", files.Encryption) // a printed command may name backups, and needs it then
+		}
+		report("encryption configuration", files.Encryption, err)
+	}
+	by, _ := f.GetStringSlice("by")             // empty without such a flag
+	selectsUnknown := writers.Names(by).Match() // it stands for deletions, which the log would give to their users
+	if files.AuditLog != "" && !selectsUnknown && f.Lookup(AuditFlag) != nil && !f.Changed(AuditFlag) {
+		log, err := audit.Open([]string{files.AuditLog}, o.warnOnce)
+		if err == nil {
+			o.audit = log
+		}
+		report("audit log", files.AuditLog, err)
+	}
+}
+
+func (o *Flags) warnOnce(text string) { o.once(cli.Warnf, escape(text)) }

@@ -56,7 +56,8 @@ func (o *Flags) openPart(ctx context.Context, from part, second bool) (*Reader, 
 	}
 	all.Reader, err = all.openReader(ctx, from, second)
 	if err != nil && len(o.From) == 0 && !errors.Is(err, remote.ErrNoLeader) {
-		err = fmt.Errorf("%w; to read another server, a data directory or a backup, use --from", err)
+		err = fmt.Errorf("%w; to read another server, a data directory or a backup, use --from; "+
+			"to reach a node through SSH, see docs/commands.md#from-a-laptop", err)
 	}
 	if err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func (o *Flags) openPart(ctx context.Context, from part, second bool) (*Reader, 
 func (o *Flags) prepare(at cli.Location) (*Reader, error) {
 	all := &Reader{Location: at, From: []string{at.String()}, cmd: o.cmd, flags: o, Store: &query.Store{
 		Options: o.Options, Name: at.String(), Prefix: o.keyPrefix(), Server: at.Kind == cli.KindServer, Windowed: o.Since != "",
-		Audit: o.audit, Warn: func(text string) { o.once(cli.Warnf, escape(text)) },
+		Audit: o.audit, Warn: o.warnOnce,
 	}}
 	var err error
 	if all.Labels, err = query.ParseSelector(o.selector); err != nil {

@@ -41,6 +41,17 @@ func at(node *yaml.Node, path ...string) *yaml.Node {
 	return new(yaml.Node)
 }
 
+// texts returns the items of a list, or a single value.
+func texts(node *yaml.Node) (all []string) {
+	if node.Kind == yaml.ScalarNode {
+		return []string{node.Value}
+	}
+	for _, item := range node.Content {
+		all = append(all, item.Value)
+	}
+	return all
+}
+
 func ensure(node *yaml.Node, key, empty string) *yaml.Node {
 	if value := at(node, key); value.IsZero() {
 		node.Content = append(node.Content, parse(key), parse(empty))

@@ -43,10 +43,11 @@ function prepare() {
   if (copy) {
     copy.hidden = false;
     copy.addEventListener("click", copyCommand);
-    // Browsers break lines after hyphens, which makes "--from" read as "-- from".
-    const command = document.getElementById("command");
-    const span = (textContent) => Object.assign(document.createElement("span"), { textContent });
-    command.replaceChildren(...command.textContent.split(/( )/).map((part) => (part.trim() ? span(part) : part)));
+  }
+  // Browsers break lines after hyphens, which makes "--from" read as "-- from".
+  const word = (textContent) => Object.assign(document.createElement("span"), { textContent, className: "word" });
+  for (const line of main().querySelectorAll("#command, .plan span:is(.heading, .remark, .note)")) {
+    line.replaceChildren(...line.textContent.split(/( )/).map((part) => (part.includes("-") ? word(part) : part)));
   }
   for (const filter of main().querySelectorAll("select")) {
     filter.form.querySelector("button").hidden = !filter.form.querySelector("label input");
