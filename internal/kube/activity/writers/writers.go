@@ -169,3 +169,8 @@ func (s *Subject) Copies(name string) bool {
 
 // IsOwn reports whether a writer is a command of keelson.
 func IsOwn(name string) bool { return strings.HasPrefix(name, "keelson-") }
+
+// IsFamiliar reports whether a writer is a known tool, or a part of Kubernetes.
+func IsFamiliar(name string) bool {
+	return tools.MatchString(name) || slices.Contains(controlPlanes, name) || name == "kube-scheduler"
+}

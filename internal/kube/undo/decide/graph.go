@@ -37,6 +37,7 @@ type node struct {
 	readable   bool
 	modified   int64
 	tracked    bool
+	operated   bool // a claim that an unfamiliar program has written
 	identities []gitops.Link
 	targets    []string // the namespaces that a custom resource names
 }

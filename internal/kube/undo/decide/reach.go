@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
@@ -19,6 +20,7 @@ func (g *Graph) link(n *node, o *Live) {
 	}
 	switch {
 	case o.Is("PersistentVolumeClaim"):
+		n.operated = slices.ContainsFunc(writers.Managers(o.Fields), func(name string) bool { return !writers.IsFamiliar(name) })
 		if !n.turnover && !o.Terminating() && nested.String(o.Fields, "status", "phase") != "Lost" {
 			g.claims = append(g.claims, n)
 		}

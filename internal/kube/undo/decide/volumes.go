@@ -63,7 +63,8 @@ func (d *decider) assess(action Action, it *item, target map[string]any) bool {
 func (d *decider) endangers(action Action, it *item, target map[string]any, r *reach, claim *node) bool {
 	isNew := claim.created > d.Revision
 	pending := d.Graph.pending(claim)
-	stray := isNew && !claim.tracked && claim.owner == "" // any operator may have created it
+	unmarked := !claim.tracked && claim.owner == ""
+	stray := unmarked && (isNew || claim.operated) // any operator may be in charge of it
 	nearby := claim.Namespace == it.Namespace
 	switch {
 	case action == Recreate && pending, action == Recreate && !isNew:
@@ -74,10 +75,10 @@ func (d *decider) endangers(action Action, it *item, target map[string]any, r *r
 		return true
 	case pending && claim.modified <= d.Revision:
 		return false
-	case r.namespaces[claim.Namespace]:
+	case r.namespaces[claim.Namespace], r.dropped[claim.Namespace] && it.custom():
 		return true
 	case it.custom():
-		return stray || r.dropped[claim.Namespace]
+		return stray
 	}
 	return it.Instructs() && stray && nearby && !pending && len(gitops.Trackers(it.Newest())) == 0
 }
