@@ -15,7 +15,7 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := browser controlplanes galera helm image k0s kine managed minio node packages patroni servers upstream
+JOBS := argocd browser controlplanes galera helm image k0s kine managed minio node packages patroni servers upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -127,6 +127,15 @@ helm: $(KEELSON_HELM) $(KEELSON_MINIO)
 	$(MAKE) -C .. build
 	KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< KEELSON_MINIO=$(KEELSON_MINIO) $(GOTEST) -timeout 60m -v ./helm
 	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .
+
+ARGOCD_VERSION = 3.4.3
+KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
+
+argocd: $(KEELSON_ARGOCD_BIN)
+	cd apiserver && KEELSON_ARGOCD_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) .
+
+$(KEELSON_CACHE)/argocd-%/bin:
+	$(call conda,argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
 
 browser: $(KEELSON_HELM)
 	cd apiserver && KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .

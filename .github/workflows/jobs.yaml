@@ -23,7 +23,7 @@ jobs:
         with:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
-      - uses: mamba-org/setup-micromamba@v2 # for the linter, MinIO, helm and older releases of Kubernetes
+      - uses: mamba-org/setup-micromamba@v2 # for the linter, MinIO, helm, Argo CD and older releases of Kubernetes
         with: {init-shell: none}
       - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
         env:

@@ -8,4 +8,4 @@ jobs:
   test:
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["upstream", "kubernetes", "releases", "managed", "galera", "minio", "helm", "kine", "image", "packages", "node", "noise", "patroni", "controlplanes", "browser"]'
+      jobs: '["upstream", "kubernetes", "releases", "managed", "galera", "minio", "helm", "kine", "image", "packages", "node", "noise", "patroni", "argocd", "controlplanes", "browser"]'

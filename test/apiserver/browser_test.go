@@ -62,6 +62,11 @@ func TestBrowser(t *testing.T) {
 		if colors := b.value("new Set(['delete', 'revert', 'recreate'].map((s) => getComputedStyle($('.plan span.' + s)).color)).size"); colors != "3" {
 			t.Errorf("three actions have %s colors", colors)
 		}
+		const broken = "[...document.querySelectorAll('#undo span')].filter((s) => !s.children.length && s.textContent.includes('--'))" +
+			".some((s) => s.getClientRects().length > 1)"
+		if b.value(broken) != "false" {
+			t.Error("a line can break within a flag")
+		}
 	})
 	b.shows(".plan", strings.TrimPrefix(b.value("$('.chart .moment').textContent"), "back to"))
 	runCommand := func() string {

@@ -123,6 +123,14 @@ func TestAudit(t *testing.T) {
 	}
 	i.wantState(before, out)
 
+	// The log tells a Job's kubectl from a person's.
+	byTime := i.undo() + audit
+	i.nextSecond()
+	i.run(`as alice k label cm/settings a=b; as ci edit kubectl secret/password 'data: {password: AAAA}'`)
+	i.run(byTime+" --exclude=alice", "no steps", "because of --exclude", "may be the only copy")
+	i.fails(byTime+" --by=alicia", "no writer has that name")
+	i.run(byTime+" --by=ci/deployer", "password -n shop: reverted")
+
 	i.await("k get pod/db-0")
 	i.pause()
 	i.run("as alice k delete pod/db-0; "+log+" --operations --by=alice", "deleted pod shop/db-0\n")

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,7 @@ func TestUndoGuards(t *testing.T) {
 	for name, scenario := range map[string]func(incident){
 		"data": incident.keepsData, "autoscaler": incident.respectsAutoscaler, "immutable": incident.refusesImmutable,
 		"concurrent": incident.yieldsToOthers, "interrupted": incident.continues, "namespace": incident.restoresNamespace,
-		"random": func(i incident) { i.randomEdits(5) },
+		"secrets": incident.leavesOnlyCopies, "random": func(i incident) { i.randomEdits(5) },
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -51,6 +52,18 @@ func (i incident) keepsData() {
 	i.run("k get pv/disk --show-labels", "Retain", "Bound", "data/new", "~bad=")
 	i.run(undo+" --include=data,finalizers", "MAY DESTROY DATA")
 	i.await("! k get pvc/new && ! k get cm/owner && ! k get cm/settings -o yaml | grep a.io/b")
+}
+
+// leavesOnlyCopies also runs the printed commands after some rescue work.
+func (i incident) leavesOnlyCopies() {
+	i.run("secret kubectl AAAA")
+	undo := i.undo()
+	i.run(spoil + "k create secret generic keys --from-literal=a=b; edit OpenAPI-Generator secret/login 'data: {password: BBBB}'")
+	out := i.run(undo, "may be the only copy")
+	i.run("k get secret/keys; is secret/login data.password BBBB; k label secret/login rescue=1; k delete svc/web")
+	i.run(strings.Join(regexp.MustCompile(`keelson undo secret/.*`).FindAllString(out, -1), "\n"))
+	i.run(lastLine(out) + " --yes; is cm/settings data.mode bad")
+	i.run("gone secret/keys svc/web; is secret/login data.password AAAA; is secret/login metadata.labels.rescue 1")
 }
 
 func (i incident) respectsAutoscaler() {

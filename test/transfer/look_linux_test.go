@@ -107,8 +107,28 @@ func lookAt(t *testing.T, layout nodeLayout) {
 	k.shell(history+" | diff history -", true, "", "")
 	k.shell(files+" | diff before -", true, "", "")
 
+	if layout.socket == k3sServer+"/kine.sock" {
+		findsAPIFiles(k, endpoint)
+	}
+
 	// In a further user namespace, root has no privileges.
 	k.shell("chmod 0 var/lib; trap 'chmod 700 var/lib' EXIT; unshare --user keelson top", false, "", "run the command with sudo")
+}
+
+// findsAPIFiles uses k3s's settings. TestFindAPIFiles has those of the other distributions.
+func findsAPIFiles(k *k3s, endpoint string) {
+	const log = "keelson log -n kube-public --operations"
+	k.mkdir(k3sServer + "/cred")
+	k.write(k3sServer+"/cred/encryption-config.json", `{"kind":"EncryptionConfiguration","apiVersion":"apiserver.config.k8s.io/v1",
+"resources":[{"resources":["secrets"],"providers":[{"aescbc":{"keys":[{"name":"a","secret":"`+strings.Repeat("a", 32)+`"}]}}]}]}`)
+	k.write("/etc/rancher/k3s/config.yaml", "kube-apiserver-arg: audit-log-path=/etc/audit.log")
+	k.shell(log, true, "", "cannot use kube-apiserver's audit log")
+	k.write("/etc/audit.log", "")
+	k.shell(log, true, "", "USER")
+	k.shell(log, true, "", "--encryption-provider-config="+k3sServer)
+	for _, flag := range []string{"--audit-log=none", "--by=kubectl,unknown", "--from=" + endpoint} {
+		k.shell(log+" "+flag+" | grep 'TIME *OPERATION'", true, "", "")
+	}
 }
 
 // startNode returns a control plane without keelson's package, and an endpoint of its datastore that needs no certificate.

@@ -93,3 +93,14 @@ func TestLogDatesTerminatingObject(t *testing.T) {
 	clitest.MustRun(t, "snapshot", "save", backup, "--endpoints="+s.Endpoint)
 	prints(t, clitest.ExitOK, "log ns/shop --from="+backup, "2020-01-02T03:04:05Z")
 }
+
+// TestOfferedUndo: undo would leave a new claim, so the summary offers the row before it.
+func TestOfferedUndo(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	s.Object("/registry/namespaces/default", "v1", "Namespace", managed("installer", "00"), "")
+	s.Object("/registry/configmaps/default/a", "v1", "ConfigMap", managed("helm", "00"), "")
+	s.Object("/registry/persistentvolumeclaims/default/a", "v1", "PersistentVolumeClaim", managed("kubectl", "00"), "")
+	prints(t, clitest.ExitOK, "log --operations --from="+s.Endpoint, "created pvc", "keelson undo -n default --operation=3")
+	prints(t, clitest.ExitOK, "log --operation=4 --from="+s.Endpoint, "created pvc", "~keelson undo")
+}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
@@ -93,4 +94,29 @@ func TestThinnedStatus(t *testing.T) {
 		}
 	}
 	testaid.Must(t, r.Versions(t.Context(), sel, (*past.Version).Missing))
+}
+
+// TestVerdictSurvivesCompaction: the history keeps only a count of the writes to a lock that was taken once.
+func TestVerdictSurvivesCompaction(t *testing.T) {
+	t.Parallel()
+	const lock = "/registry/leases/default/lock"
+	by := func(fields string) string {
+		at := time.Now().Add(time.Hour).UTC().Format(time.RFC3339) // the index ignores a writer whose time is long past
+		return fmt.Sprintf(`"managedFields":[{"manager":"tofu","time":%q,"fieldsV1":{%s}}],`, at, fields)
+	}
+	for name, unlock := range map[string]func(*clitest.Store){
+		"deleted":  func(s *clitest.Store) { s.Remove(lock) },
+		"released": func(s *clitest.Store) { s.Object(lock, "coordination.k8s.io/v1", "Lease", by(""), "") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, s := withHistory(t)
+			s.Object(lock, "coordination.k8s.io/v1", "Lease", by(`"f:spec":{"f:holderIdentity":{}}`), "")
+			s.Object("/registry/configmaps/default/state", "v1", "ConfigMap", by(`"f:data":{}`), "")
+			unlock(s)
+			for range 2 {
+				prints(t, clitest.ExitUsage, "undo --revision=2 --kubeconfig=/none --from="+s.Endpoint, "tofu: a controller", "~delete ")
+				s.CompactAll()
+			}
+		})
+	}
 }

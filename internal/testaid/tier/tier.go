@@ -20,7 +20,10 @@ import (
 const variable = "KEELSON_TIER"
 
 // jobs need a virtual machine, further servers or hours.
-var jobs = []string{"browser", "controlplanes", "galera", "helm", "image", "k0s", "kine", "kubernetes", "managed", "minio", "node", "noise", "packages", "patroni", "servers", "soak", "upstream"}
+var jobs = []string{
+	"argocd", "browser", "controlplanes", "galera", "helm", "image", "k0s", "kine", "kubernetes", "managed", "minio",
+	"node", "noise", "packages", "patroni", "servers", "soak", "upstream",
+}
 
 // Gate marks a test that takes seconds or starts a database server.
 func Gate(t testing.TB) {

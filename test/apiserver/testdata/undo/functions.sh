@@ -97,3 +97,40 @@ keelson() {
 	fi
 	command keelson "$@"
 }
+
+# disk CLAIM prints the directory of a claim's volume.
+disk() { field "pv/$(field "pvc/$1" spec.volumeName)" spec.hostPath.path; }
+
+repo() { git -C "$HOME/$NS.git" -c user.name=test -c user.email=test@example.com "$@"; }
+
+# commit MODE [CLAIM] commits the namespace's manifests for Argo CD, and tags them as MODE.
+commit() {
+	{
+		printf -- '---\n%s\n' "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {mode: $1}}"
+		[ -z "$2" ] || printf -- '---\n%s\n' "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $2}, spec: $(NS=disks storage)}"
+	} >"$HOME/$NS.git/all.yaml"
+	repo add .
+	repo commit -qm "$1"
+	repo tag "$1"
+}
+
+# template NAME REVISION [POLICY] prints the fields of an Application.
+template() {
+	echo "metadata: {name: '$1', finalizers: [resources-finalizer.argocd.argoproj.io]}, spec: {project: default,
+		source: {repoURL: 'file://$HOME/$1.git', path: ., targetRevision: $2},
+		destination: {server: 'https://kubernetes.default.svc', namespace: '$1'}, syncPolicy: {${3-$HEALS}}}"
+}
+HEALS='automated: {prune: true, selfHeal: true}'
+
+# application REVISION [POLICY]
+application() { NS=argocd put kubectl "{apiVersion: argoproj.io/v1alpha1, kind: Application, $(template "$NS" "$@")}"; }
+
+# sites REVISION [SITE]
+sites() {
+	local element=${2:+"{site: $2}"}
+	NS=argocd put kubectl "{apiVersion: argoproj.io/v1alpha1, kind: ApplicationSet, metadata: {name: $NS},
+		spec: {generators: [{list: {elements: [$element]}}], template: {$(template '{{site}}' "$1")}}}"
+}
+
+# synced MODE succeeds when a sync of that commit has finished.
+synced() { is cm/settings data.mode "$1" && NS=argocd is "application/$NS" operation ''; }
