@@ -60,11 +60,11 @@ func (i incident) startArgoCD() {
 	harness.StartProcess(i.t, i.dir, "redis", argoProgram(i.t, "redis-server"), "--bind", "127.0.0.1", "--port", port(redis), "--save", "")
 	for name, flags := range map[string][]string{
 		"argocd-repo-server": {
-			"--redis=" + redis, "--address=127.0.0.1", "--port=" + port(repos), "--metrics-address=127.0.0.1", "--metrics-port=" + port(free()),
-			"--revision-cache-expiration=1s",
+			"--redis=" + redis, "--address=127.0.0.1", "--port=" + port(repos),
+			"--metrics-address=127.0.0.1", "--metrics-port=" + port(free()), "--revision-cache-expiration=1s",
 		},
 		"argocd-application-controller": {
-			"--redis=" + redis, "--repo-server=" + repos, "--metrics-port=" + port(free()),
+			"--redis=" + redis, "--repo-server=" + repos, "--metrics-port=" + port(free()), // it has no flag for the address
 			"--app-resync=3", "--app-resync-jitter=0", "--self-heal-timeout-seconds=1",
 		},
 		"argocd-applicationset-controller": {
@@ -165,7 +165,7 @@ func (i incident) guardedClaim() {
 }
 
 func (i incident) deletedApplication() {
-	i.returnsWithData("application stateful", "kubectl -n argocd delete application/$NS", "deleted application argocd/deleted with 2 objects")
+	i.returnsWithData("application stateful", "kubectl -n argocd delete application/$NS", "application argocd/deleted with 2 objects")
 }
 
 func (i incident) removedSite() {

@@ -111,7 +111,8 @@ func lastUndoable(ctx context.Context, all *source.Reader, ops ...*operations.Op
 		if !all.InUse || all.Raw || !strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
 			continue
 		}
-		if plan, err := undo.New(ctx, &store, undo.Request{Found: op}); err != nil || len(plan.Steps)+len(plan.Advice)+len(plan.Problems) > 0 {
+		plan, err := undo.New(ctx, &store, undo.Request{Found: op})
+		if err != nil || len(plan.Steps)+len(plan.Advice)+len(plan.Problems) > 0 {
 			return op
 		}
 	}

@@ -76,7 +76,7 @@ func TestThinnedStatus(t *testing.T) {
 	prints(t, clitest.ExitOK, get(5)+" --from="+backup, "s5.")
 	prints(t, clitest.ExitOK, get(15)+" --from="+backup, "s15.")
 	prints(t, clitest.ExitFailed, get(16)+" --from="+backup, "thinned out")
-	for _, by := range []string{"", " --by=ci"} {
+	for _, by := range []string{"", " --by=helm"} {
 		prints(t, clitest.ExitUsage, strings.Replace(get(15), "get", "undo", 1)+by, "deployment.apps/web", "!Cannot be taken back")
 	}
 

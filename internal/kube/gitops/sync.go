@@ -85,7 +85,8 @@ func Suspensions(resource string, fields map[string]any) (paths [][]string) {
 	add(strings.HasSuffix(resource, ".fleet.cattle.io") && spec["paused"] == true, "spec", "paused")
 	add(spec["replicas"] == int64(0) && RunBy(nested.String(fields, "metadata", "name")) != "", "spec", "replicas")
 	for _, mark := range [][2]string{
-		{"argocd.argoproj.io/skip-reconcile", "true"}, {kustomize + "reconcile", "disabled"}, {"helmcharts.helm.cattle.io/unmanaged", "true"},
+		{"argocd.argoproj.io/skip-reconcile", "true"}, {kustomize + "reconcile", "disabled"},
+		{"helmcharts.helm.cattle.io/unmanaged", "true"},
 	} {
 		for _, place := range []string{"annotations", "labels"} {
 			add(nested.String(fields, "metadata", place, mark[0]) == mark[1], "metadata", place, mark[0])
@@ -143,7 +144,8 @@ func Exempt(fields map[string]any) bool {
 // Inputs returns the part of a sync or source that says what to apply, rather than when and how.
 func Inputs(fields map[string]any) map[string]any {
 	spec := nested.Clone(nested.Map(fields, "spec"))
-	for _, name := range []string{"syncPolicy", "revisionHistoryLimit", "info", "suspend", "interval", "timeout", "prune", "driftDetection"} {
+	policies := []string{"syncPolicy", "revisionHistoryLimit", "info", "suspend", "interval", "timeout", "prune", "driftDetection"}
+	for _, name := range policies {
 		delete(spec, name)
 		delete(nested.Map(spec, "template", "spec"), name)
 	}

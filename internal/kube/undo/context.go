@@ -20,7 +20,8 @@ func (o *observer) each(ctx context.Context, s past.Selection, revision int64, f
 	s.Thinned = true
 	return o.Live(ctx, s, revision, func(v *past.Version) error {
 		// Managers show who is in charge of a claim, and whether a common label is a link of Argo CD.
-		short.SkipManaged = !bytes.Contains(v.Key, []byte("/persistentvolumeclaims/")) && !bytes.Contains(v.Value, []byte("argocd-controller"))
+		isClaim := bytes.Contains(v.Key, []byte("/persistentvolumeclaims/"))
+		short.SkipManaged = !isClaim && !bytes.Contains(v.Value, []byte("argocd-controller"))
 		fields := short.Peek(v).Object.Fields
 		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
 		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})

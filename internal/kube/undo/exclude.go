@@ -79,7 +79,8 @@ func (o *observer) checkWriters(ctx context.Context) error {
 			continue
 		}
 		if known, err := o.writesElsewhere(ctx, name); !known {
-			return cmp.Or(err, query.ErrArgument.Errorf("cannot select %q: no writer has that name, and no user in an audit log of this period", name))
+			const text = "cannot select %q: no writer has that name, and no user in an audit log of this period"
+			return cmp.Or(err, query.ErrArgument.Errorf(text, name))
 		}
 	}
 	return nil

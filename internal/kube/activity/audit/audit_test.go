@@ -190,7 +190,10 @@ func TestFiles(t *testing.T) {
 		{"logcli", files{"a": `2026-01-02T12:00:00Z {job="audit"} ` + al}, "a", "al"},
 		{"Fluent Bit", files{"a": `audit: [1767355200.1, {"log":` + strings.TrimSpace(al) + "}]\n"}, "a", "al"},
 		{"wrapped twice", files{"a": fmt.Sprintf(`{"line":%q}`, fmt.Sprintf(`{"log":%q}`, al))}, "a", "al"},
-		{"an event in a request's body", files{"a": `{"log":{"requestObject":` + strings.TrimSpace(bo) + "," + strings.TrimSpace(al)[1:] + "}"}, "a", "al"},
+		{
+			"an event in a request's body",
+			files{"a": `{"log":{"requestObject":` + strings.TrimSpace(bo) + "," + strings.TrimSpace(al)[1:] + "}"}, "a", "al",
+		},
 		{"still being compressed", files{"a": cut[:len(cut)-100]}, "a", "warning; al"},
 
 		// A misplaced event shows what is not read.

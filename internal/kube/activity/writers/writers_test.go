@@ -101,7 +101,8 @@ func TestLeases(t *testing.T) {
 	for held, want := range map[string]bool{"Lease holderIdentity": true, "Lease renewTime": true, "Lease leaseDurationSeconds": false, "Ship renewTime": false} {
 		kind, field, _ := strings.Cut(held, " ")
 		e := NewEvidence()
-		e.AddObject("title", parse(t, "kind: "+kind+", metadata: {managedFields: [{manager: x, fieldsV1: {f:spec: {f:"+field+": {}}}}]}"), false)
+		fields := parse(t, "kind: "+kind+", metadata: {managedFields: [{manager: x, fieldsV1: {f:spec: {f:"+field+": {}}}}]}")
+		e.AddObject("title", fields, false)
 		if e.Settled("x") != want {
 			t.Errorf("%s: want %v", held, want)
 		}

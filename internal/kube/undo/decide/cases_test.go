@@ -175,7 +175,8 @@ func describe(p *undo.Plan) (lines []string) {
 		lines = append(lines, "taken back by "+title)
 	}
 	// The command that releases a volume is always the same.
-	options := slices.DeleteFunc(commandsOf("option", p.Options), func(line string) bool { return strings.Contains(line, decide.RetainedLabel) })
+	releases := func(line string) bool { return strings.Contains(line, decide.RetainedLabel) }
+	options := slices.DeleteFunc(commandsOf("option", p.Options), releases)
 	return slices.Concat(lines, p.Warnings, options, commandsOf("next", p.Advice))
 }
 

@@ -101,7 +101,9 @@ func (d *decider) planDeletion(it *item) {
 		d.kept = append(d.kept, it)
 	case d.onlyCopy(it) != "":
 		d.leave(Secrets, it, "not deleted: "+d.onlyCopy(it))
-		d.kept = append(d.kept, it)
+		if !it.Is("Secret") { // which needs nothing else
+			d.kept = append(d.kept, it)
+		}
 	case it.obstacle != "":
 		d.refuse(it, it.obstacle)
 	case !d.assess(Delete, it, nil):

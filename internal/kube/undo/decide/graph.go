@@ -62,7 +62,8 @@ func (g *Graph) AddDistant(o *Live) {
 		return
 	}
 	protected, _ := protection(o.Fields)
-	n := &node{Object: o.Object, uid: model.UID(o.Fields), created: o.Created, precious: lossOf(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
+	n := &node{Object: o.Object, uid: model.UID(o.Fields), created: o.Created}
+	n.precious, n.spared = lossOf(&o.Object, o.Fields) != "", o.Excluded || protected
 	g.byUID[n.uid] = n
 	for _, ref := range model.Owners(o.Fields) {
 		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)

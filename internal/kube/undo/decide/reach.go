@@ -153,7 +153,8 @@ func (it *item) exposes(target map[string]any) bool {
 		return false
 	}
 	lifted := slices.ContainsFunc(lostMarks(it.Now.Fields, target), func(p Path) bool {
-		return isGuard(it.Now.Fields, p) || !it.kind().Container && !isGuard(target, p)
+		mayGuard := !it.kind().Container && !isGuard(target, p)
+		return mayGuard || isGuard(it.Now.Fields, p)
 	})
 	return lifted || !slices.Equal(gitops.Trackers(it.Now.Fields), gitops.Trackers(target))
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
@@ -62,10 +63,18 @@ func (d *decider) enforcer(fields map[string]any, action Action) *Live {
 	if action == Recreate {
 		heals = prunes
 	}
-	if !heals {
+	if !heals && !d.rewindsRelease(sync) {
 		return nil
 	}
 	return sync
+}
+
+// rewindsRelease reports whether the plan deletes a record of a sync's Helm release, which makes Flux upgrade it again.
+func (d *decider) rewindsRelease(sync *Live) bool {
+	return slices.ContainsFunc(d.plan.Steps, func(s *Step) bool {
+		deletesRecord := s.Action == Delete && s.Record() != helm.Release{}
+		return deletesRecord && slices.ContainsFunc(gitops.Trackers(s.Now.Fields), func(l gitops.Link) bool { return d.syncs[l] == sync })
+	})
 }
 
 // stopped reports whether the controller of a sync is scaled to zero.
