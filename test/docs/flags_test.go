@@ -48,6 +48,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/web.md":                         {"test/docs/web_test.go", "TestWebPage"},
 	"docs/audit.md":                       {"test/apiserver/operations_test.go", "TestAudit"},
 	"docs/undo.md":                        {"test/apiserver/undo_test.go", "TestUndo"},
+	"docs/commands.md":                    {"test/apiserver/undo_argocd_test.go", "TestUndoFromLaptop"},
 	"docs/purge.md":                       {"test/docs/purge_test.go", "TestPurgePage"},
 	"docs/undelete.md":                    {"test/docs/undelete_test.go", "TestUndeletePage"},
 	"docs/upgrading.md":                   {"test/docs/upgrading_test.go", "TestReleasedRollback"},

@@ -2,7 +2,7 @@ package inspect_test
 
 import (
 	"fmt"
-	"strings"
+	"regexp"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -104,7 +104,7 @@ func TestOfferedUndo(t *testing.T) {
 	s.Object("/registry/persistentvolumeclaims/default/a", "v1", "PersistentVolumeClaim", managed("kubectl", "00"), "")
 	prints(t, clitest.ExitOK, "log --operations --from="+s.Endpoint, "created pvc", "keelson undo -n default --operation=3")
 	prints(t, clitest.ExitOK, "log --operation=4 --from="+s.Endpoint, "created pvc", "~keelson undo")
-	if page := clitest.Visit(t, s.Endpoint).Get("/changes?since="); strings.Count(page, ">0</text>") != 1 {
+	if page := clitest.Visit(t, s.Endpoint).Get("/changes?since="); !regexp.MustCompile(`(?m)^\d 0 ?$`).MatchString(page) {
 		t.Errorf("without changes by controllers, the chart's axis must have one zero:\n%s", page)
 	}
 }
