@@ -25,6 +25,7 @@ func TestUndoArgoCD(t *testing.T) {
 	}{
 		{"bad-commit", incident.badCommit}, {"new-version", incident.newVersion}, {"new-site", incident.newSite},
 		{"guarded", incident.guardedClaim}, {"deleted", incident.deletedApplication}, {"removed-site", incident.removedSite},
+		{"adopted", incident.adoptedClaim},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			i := incident{i.cluster, t, tt.name}
@@ -162,6 +163,21 @@ func (i incident) guardedClaim() {
 	i.run("commit fixed; application fixed")
 	i.await("synced fixed")
 	i.wantKept(file, out)
+}
+
+// adoptedClaim is older than the commit that names it, and must outlast the revert of that commit.
+func (i incident) adoptedClaim() {
+	i.run("repo show stateful:all.yaml | tail -n 2 | k create -f -; application good")
+	file := i.fill(i.namespace, "data")
+	i.await("synced good")
+	undo := i.undo()
+	i.run("application stateful")
+	i.await("synced stateful")
+	out := i.follow(i.run("application stateful ''; "+undo, "retain ", "Detach"))
+	i.run("commit fixed; application fixed")
+	i.await("synced fixed")
+	i.wantKept(file, out)
+	i.run("k get pvc/data")
 }
 
 func (i incident) deletedApplication() {

@@ -61,7 +61,10 @@ func (i incident) leavesOnlyCopies() {
 	i.run(spoil + "k create secret generic keys --from-literal=a=b; edit OpenAPI-Generator secret/login 'data: {password: BBBB}'")
 	out := i.run(undo, "may be the only copy")
 	i.run("k get secret/keys; is secret/login data.password BBBB; k label secret/login rescue=1; k delete svc/web")
-	i.run(strings.Join(regexp.MustCompile(`keelson undo secret/.*`).FindAllString(out, -1), "\n"))
+	for _, command := range regexp.MustCompile(`keelson undo secret/.*`).FindAllString(out, -1) {
+		i.fails(command, "add --yes")
+		i.run(command + " --yes")
+	}
 	i.run(lastLine(out) + " --yes; is cm/settings data.mode bad")
 	i.run("gone secret/keys svc/web; is secret/login data.password AAAA; is secret/login metadata.labels.rescue 1")
 }

@@ -89,7 +89,7 @@ func (r *runReport) addUndo(p *undo.Plan, commands undoCommands) {
 	}
 	r.Warnings = append(r.Warnings, p.Warnings...)
 	r.NextSteps = append(r.NextSteps, commands.script(p.Advice)...)
-	r.Options = commands.script(p.Options)
+	r.Options = commands.options(p.Options)
 }
 
 func (r *runReport) addUndelete(p *undelete.Plan, sum undelete.Result) {

@@ -234,7 +234,7 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 		u.commands.flags += " --exclude=" + shellquote.Word(strings.Join(u.request.Exclude, ","))
 	}
 	if u.yes {
-		u.commands.flags += " --yes"
+		u.commands.yes = " --yes"
 	}
 	omitted := []string{"at", "revision", untilFlag, "operation", "by", "include", "partial", "yes", "output", source.AuditFlag}
 	if all.Audit != nil { // without the log, an excluded user would count as a typo

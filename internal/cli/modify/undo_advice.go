@@ -15,6 +15,7 @@ type undoCommands struct {
 	again   string // repeats this undo
 	flags   string // make another undo use the same store and revision
 	until   string // makes it leave the changes that follow this plan
+	yes     string // the flag, if this undo has it
 	cluster string // the flags that select the API server, for both keelson and kubectl
 }
 
@@ -31,6 +32,12 @@ func newUndoCommands(plan *undo.Plan, again, flags string) undoCommands {
 
 func (c undoCommands) nextSteps(all []decide.Advice) string {
 	return section("Next steps:", c.script(all))
+}
+
+// options is script for commands that must ask again, because they can destroy data.
+func (c undoCommands) options(all []decide.Advice) []string {
+	c.yes = ""
+	return c.script(all)
 }
 
 // script returns the advice as commands with comments.
@@ -59,7 +66,7 @@ func (c undoCommands) format(commands []decide.Command) (lines []string) {
 		if command.Include != "" {
 			line += " --include=" + string(command.Include)
 		}
-		line += c.cluster + c.flags
+		line += c.cluster + c.flags + c.yes
 		if !command.Unbounded {
 			line += c.until
 		}

@@ -125,7 +125,7 @@ func (p planPrinter) remarks() string {
 	for _, problem := range p.Problems {
 		problems = append(problems, problem.Title+": "+problem.Text+query.DecryptAdvice(problem.Err))
 	}
-	b.WriteString(section("Later, and only if you need to:", p.commands.script(p.Options)))
+	b.WriteString(section("Later, and only if you need to:", p.commands.options(p.Options)))
 	b.WriteString(section("Cannot be taken back:", problems) + p.commands.nextSteps(p.Advice))
 	return b.String()
 }

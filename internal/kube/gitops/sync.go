@@ -135,6 +135,13 @@ func Enforces(resource string, fields map[string]any) (heals, prunes bool) {
 	return false, false
 }
 
+// Resumes reports whether a running sync lifts the suspension of one that it applies. Flux removes the fields that kubectl has set.
+func Resumes(resource string, suspended map[string]any) bool {
+	return resource == Kustomizations && !Exempt(suspended) && slices.ContainsFunc(model.Entries(suspended), func(entry any) bool {
+		return strings.HasPrefix(model.Manager(entry), "kubectl") && model.FieldSet(entry, "f:spec", "f:suspend") != nil
+	})
+}
+
 // Exempt reports whether a sync tolerates changes to an object that it has applied.
 func Exempt(fields map[string]any) bool {
 	hook := helm.IsHook(fields) || model.Mark(fields, "argocd.argoproj.io/hook") != ""

@@ -267,6 +267,9 @@ func (o *observer) readNearby(ctx context.Context) error {
 	} else if !o.AllNamespaces && o.selects(func(c *decide.Change) bool { return c.IsWorkload() && comesOrGoes(c) }) {
 		kinds = decide.InstalledKinds
 	}
+	if o.selects(func(c *decide.Change) bool { return c.Instructs() && c.Differs() }) { // a sync may have adopted one
+		kinds = slices.Concat(kinds, []string{"Namespace"})
+	}
 	if kinds != nil {
 		all, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) }))
 		if err != nil {

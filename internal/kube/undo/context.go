@@ -3,6 +3,7 @@ package undo
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
@@ -19,9 +20,9 @@ func (o *observer) each(ctx context.Context, s past.Selection, revision int64, f
 	short := *o.Store
 	s.Thinned = true
 	return o.Live(ctx, s, revision, func(v *past.Version) error {
-		// Managers show who is in charge of a claim, and whether a common label is a link of Argo CD.
-		isClaim := bytes.Contains(v.Key, []byte("/persistentvolumeclaims/"))
-		short.SkipManaged = !isClaim && !bytes.Contains(v.Value, []byte("argocd-controller"))
+		// Managers show who is in charge of a claim or Secret, and whether a common label is a link of Argo CD.
+		vital := bytes.Contains(v.Key, []byte("/persistentvolumeclaims/")) || bytes.Contains(v.Key, []byte("/secrets/"))
+		short.SkipManaged = !vital && !bytes.Contains(v.Value, []byte("argocd-controller"))
 		fields := short.Peek(v).Object.Fields
 		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
 		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})
@@ -104,10 +105,14 @@ func (o *observer) readGraph(ctx context.Context) error {
 	linked := o.selects(func(c *decide.Change) bool {
 		return len(c.Edits) > 0 && (c.Instructs() || c.Is("CustomResourceDefinition"))
 	})
+	hasSyncs := slices.ContainsFunc(o.cluster.Live, func(live *decide.Live) bool { return live.IsSync() })
 	needed := o.where(func(e *query.Entry) bool {
 		switch e.Resource.Kind {
 		case "PersistentVolumeClaim", "PersistentVolume":
 			return true
+		case "Secret":
+			isNeeded := linked && helm.RecordOf(e.Namespace, e.Name) == helm.Release{} && hasSyncs
+			return isNeeded || near(e.Namespace)
 		case "", "Namespace", "CustomResourceDefinition", "StatefulSet":
 			return linked || near(e.Namespace)
 		}

@@ -233,8 +233,8 @@ func scanBlocks(ctx context.Context, file io.ReaderAt, size int64, p period, fn 
 		dates = append(dates, at)
 	}
 	dates = append(dates, time.Time{})
-	for first, end := 0, 0; first < len(dates)-1 && err == nil; first = end + 1 {
-		end = first
+	for end := 0; end < len(dates)-1 && err == nil; end++ {
+		first := end
 		for end < len(dates)-1 && (end == 0 || p.needs(dates[end], dates[end+1])) { // the first block may hide a short log
 			end++
 		}

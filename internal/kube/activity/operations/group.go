@@ -102,6 +102,7 @@ type grouper struct {
 func group(writes []*Write) []*Operation {
 	g := &grouper{latest: make(map[actor]*Operation), releases: make(map[helm.Release]*Operation), deleting: make(map[string]*Operation)}
 	g.runs, g.written = make(map[gitops.Link]*run), make(map[string]*Operation)
+	linkCleanups(writes)
 	for _, w := range writes {
 		g.followSync(w)
 		if w.onlyExplains() {

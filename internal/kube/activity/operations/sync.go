@@ -72,6 +72,20 @@ func aroundRuns(writes []*Write) (found []*Write) {
 	return found
 }
 
+// linkCleanups gives a sync the write with which it removes kubectl's record, just before it adopts an object.
+func linkCleanups(writes []*Write) {
+	cleanups := make(map[string]*Write)
+	for _, w := range writes {
+		if cleanup := cleanups[w.Key()]; cleanup != nil && w.follows(cleanup) && slices.ContainsFunc(w.By, gitops.IsApplier) {
+			cleanup.Ties.Trackers = w.Ties.Trackers
+		}
+		delete(cleanups, w.Key())
+		if w.Event() == writers.Changed && len(w.By)+len(w.fields) == 0 {
+			cleanups[w.Key()] = w
+		}
+	}
+}
+
 // followSync starts and ends runs.
 func (g *grouper) followSync(w *Write) {
 	if len(w.Ties.Identities) == 0 || !hasRuns(w.sync) {

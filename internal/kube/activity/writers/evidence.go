@@ -35,11 +35,12 @@ func NewEvidence() *Evidence {
 func (e *Evidence) known(name string) (Verdict, bool) {
 	v, seen := e.verdicts[name]
 	if !seen {
-		if name == VolumeGuard {
+		switch {
+		case name == VolumeGuard:
 			v = &Verdict{Writer: name, Basis: Named}
-		} else if tools.MatchString(name) {
+		case tools.MatchString(name):
 			v = &Verdict{Writer: name, Basis: Tool}
-		} else if controllers.MatchString(name) {
+		case controllers.MatchString(name):
 			v = &Verdict{Writer: name, Basis: Named}
 		}
 		e.verdicts[name] = v

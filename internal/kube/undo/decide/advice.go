@@ -97,6 +97,7 @@ func (o *Object) undoAdvised() Command {
 // advise adds the next steps, in the order in which they are safe to take.
 func (d *decider) advise() {
 	d.adviseOnSyncs()
+	d.adviseOnAdopted()
 	d.adviseOnDeletions()
 	d.adviseOnOutside()
 	for _, it := range d.items {

@@ -21,6 +21,7 @@ type Graph struct {
 	readers   map[[2]string][]*node // the custom resources that may refer to an object, by its namespace and name
 	instances map[string][]*node    // by the name of their definition
 	claims    []*node
+	generated []*node          // the Secrets that have values from neither a chart nor a sync
 	volumes   map[string]*Live // by name, and by the namespace and name of their claim
 }
 
@@ -37,6 +38,7 @@ type node struct {
 	readable   bool
 	modified   int64
 	tracked    bool
+	deleted    bool // a claim that lasts only as long as its pods
 	operated   bool // a claim that an unfamiliar program has written
 	identities []gitops.Link
 	targets    []string // the namespaces that a custom resource names

@@ -6,7 +6,7 @@
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go, secrets.go), and a suspended sync (sync.go).
 //  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
-//  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go).
+//  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go, pruning.go).
 //  5. Order the steps, with those first that admission depends on (gates.go).
 //  6. Say what the user can do about the rest (advice.go, claims.go).
 //
@@ -156,7 +156,8 @@ type decider struct {
 	kept       []*item         // to protect data
 
 	syncs        map[gitops.Link]*Live
-	stoppedSyncs map[string]bool // by resource
+	stoppedSyncs map[string]bool  // by resource
+	adopted      map[string]*item // by key
 }
 
 // New makes a plan. It does not modify its arguments. Its only error is a MidReleaseError.
@@ -170,6 +171,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 		return nil, err
 	}
 	d.findSyncs()
+	d.findAdopted()
 	d.findAutoscalers()
 	d.holdOperators()
 	for _, it := range d.items {

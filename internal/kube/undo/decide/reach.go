@@ -21,9 +21,12 @@ func (g *Graph) link(n *node, o *Live) {
 	switch {
 	case o.Is("PersistentVolumeClaim"):
 		n.operated = slices.ContainsFunc(writers.Managers(o.Fields), func(name string) bool { return !writers.IsFamiliar(name) })
-		if !n.turnover && !o.Terminating() && nested.String(o.Fields, "status", "phase") != "Lost" {
+		n.deleted = o.Terminating()
+		if !n.turnover && nested.String(o.Fields, "status", "phase") != "Lost" {
 			g.claims = append(g.claims, n)
 		}
+	case o.Is("Secret") && mayBeGenerated(o):
+		g.generated = append(g.generated, n)
 	case o.Is("PersistentVolume"):
 		g.volumes[o.Name] = o
 		if ref := nested.Map(o.Fields, "spec", "claimRef"); ref != nil && !model.Released(o.Fields) {

@@ -7,6 +7,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // guardsSecrets reports whether the user has left it to undo which Secrets go back.
@@ -103,4 +104,27 @@ func (d *decider) offerSecrets() {
 			d.plan.offer("Take back a Secret. Its current values may be the only copy", r.undo(r.Reason))
 		}
 	}
+}
+
+// mayBeGenerated judges a Secret without its history.
+func mayBeGenerated(secret *Live) bool {
+	if secret.Record() != (helm.Release{}) {
+		return false
+	}
+	subject := writers.NewSubject(secret.Key, secret.Title, secret.Resource, secret.Fields)
+	return secret.Fields == nil || slices.ContainsFunc(model.Entries(secret.Fields), func(entry any) bool {
+		hasValues := model.FieldSet(entry, "f:data") != nil || model.FieldSet(entry, "f:stringData") != nil
+		return hasValues && !subject.Copies(model.Manager(entry))
+	})
+}
+
+// generatedIn returns a generated Secret that is deleted with an object, or nil.
+func (g *Graph) generatedIn(n *node) *node {
+	for _, secret := range g.generated {
+		inside := n.Is("Namespace") && secret.Namespace == n.Name
+		if secret == n || inside || slices.Contains(g.dependents[n.uid], secret) {
+			return secret
+		}
+	}
+	return nil
 }

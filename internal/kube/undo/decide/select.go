@@ -32,6 +32,7 @@ type item struct {
 	assumed  bool    // Then was unreadable, and is a later version that no recorded writer has changed
 	scaling  scaling
 	hasData  bool // its deletion would destroy data
+	blocks   bool // a step waits until it is detached from its sync
 	risk
 
 	generators []string // see findGenerators

@@ -56,7 +56,12 @@ func (s *Step) undoesSync() bool {
 // enforcer returns the sync that takes back an action on an object without waiting for a commit, or nil.
 func (d *decider) enforcer(fields map[string]any, action Action) *Live {
 	sync := d.syncs[gitops.SyncOf(fields).Link]
-	if sync == nil || gitops.Exempt(fields) || sync.suspended() || d.stopped(sync) {
+	if sync == nil || gitops.Exempt(fields) || d.stopped(sync) {
+		return nil
+	}
+	parent := d.syncs[gitops.SyncOf(sync.Fields).Link]
+	resumes := parent != nil && !parent.suspended() && !d.stopped(parent) && gitops.Resumes(parent.resourceName(), sync.Fields)
+	if sync.suspended() && !resumes {
 		return nil
 	}
 	heals, prunes := gitops.Enforces(sync.resourceName(), sync.Fields)

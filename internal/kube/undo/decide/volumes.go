@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/apply"
@@ -16,8 +17,10 @@ const RetainedLabel = "keelson.io/retained-by-undo"
 
 // risk is what a step can cost, whatever reacts to it.
 type risk struct {
-	claims []*node // whose volumes must be retained first
-	hazard string  // why no retention makes the step safe
+	claims []*node  // whose volumes must be retained first
+	hazard string   // why no retention makes the step safe
+	reason Reason   // that overrides the hazard
+	pruned []string // the new objects with data that a sync may delete
 }
 
 // provokes reports whether a controller may react to an action by deleting something. target is nil for a deletion.
@@ -35,16 +38,16 @@ func (d *decider) provokes(action Action, it *item, target map[string]any) bool 
 
 // assess sets the risk of an action, and reports whether it can be taken.
 func (d *decider) assess(action Action, it *item, target map[string]any) bool {
-	it.risk = risk{}
+	it.risk = risk{reason: Data}
 	if !d.provokes(action, it, target) {
 		return true
 	}
 	r := d.Graph.reachOf(it, target)
-	for _, n := range r.linked { // such as a snapshot or a managed database, which no reclaim policy protects
-		if n.custom() && n.precious && !n.IsSync() && n.tracked && n.created > d.Revision && action != Recreate {
-			it.hazard = "a sync could then delete the new " + n.Title
-			return false
-		}
+	if action != Recreate {
+		d.assessPruning(it, r)
+	}
+	if it.hazard != "" {
+		return false
 	}
 	for _, claim := range d.Graph.claims {
 		if !d.endangers(action, it, target, r, claim) {
@@ -67,8 +70,10 @@ func (d *decider) endangers(action Action, it *item, target map[string]any, r *r
 	stray := unmarked && (isNew || claim.operated) // any operator may be in charge of it
 	nearby := claim.Namespace == it.Namespace
 	switch {
-	case action == Recreate && pending, action == Recreate && !isNew:
+	case action == Recreate && pending:
 		return false
+	case claim.deleted: // any step may restart the pod that holds it
+		return !pending && (nearby || r.namespaces[claim.Namespace])
 	case claim.Key == it.Key:
 		return it.exposes(target) && (!pending || !it.chosen())
 	case r.dropped[claim.Name] && (nearby || it.custom()):
@@ -119,12 +124,12 @@ func (d *decider) offerRetention(claim *node) {
 
 // hold leaves an object for the hazard that assess has found.
 func (d *decider) hold(it *item, verb string) {
-	d.leave(Data, it, "not "+verb+": "+it.hazard)
+	d.leave(it.reason, it, "not "+verb+": "+it.hazard)
 	d.kept = append(d.kept, it)
 }
 
 // retainVolumes adds a step for each volume that another step endangers. Any object can be some controller's
-// input, so the volumes of all other new claims are retained too, but no step waits for those.
+// input, so the volumes of all other new or deleted claims are retained too, but no step waits for those.
 func (d *decider) retainVolumes() {
 	steps, provoked := make(map[*node]*Step), false
 	add := func(claim *node) *Step {
@@ -142,6 +147,9 @@ func (d *decider) retainVolumes() {
 			continue
 		}
 		provoked = true
+		if len(s.pruned) > 0 {
+			s.Notes = append(s.Notes, "a sync may then DELETE the new "+strings.Join(s.pruned, ", "))
+		}
 		for _, claim := range s.claims {
 			if retention := add(claim); retention != nil {
 				s.Needs = append(s.Needs, retention)
@@ -149,11 +157,13 @@ func (d *decider) retainVolumes() {
 		}
 	}
 	for _, claim := range d.Graph.claims {
-		if !provoked || claim.created <= d.Revision || d.Graph.volumeOf(claim) == nil {
+		atRisk := provoked && (claim.created > d.Revision || claim.deleted)
+		atRisk = atRisk || d.prunedLater(claim)
+		if !atRisk || d.Graph.volumeOf(claim) == nil {
 			continue
 		}
 		if why := d.unretainable(claim); why != "" {
-			d.plan.Warnings = append(d.plan.Warnings, "no step is known to affect the new "+claim.Title+", "+why)
+			d.plan.Warnings = append(d.plan.Warnings, "no step is known to affect "+claim.Title+", "+why)
 		} else {
 			add(claim)
 		}
