@@ -97,6 +97,9 @@ func (d *decider) swapVolume(claim *item, volume *Live) Advice {
 		deletion.Kubectl = append(deletion.Kubectl, pod.Ref)
 		fromTemplate = fromTemplate || strings.HasSuffix(claim.Name, "-"+pod.Name)
 	}
+	if fromTemplate { // kubectl can mistake the replacement for the deleted claim, and wait forever
+		deletion.Kubectl = append(deletion.Kubectl, "--wait=false")
+	}
 	a.Commands = append(a.Commands, deletion)
 	if !fromTemplate { // otherwise its StatefulSet creates it, and it binds the reserved volume
 		a.Commands = append(a.Commands, claim.undoAdvised())
