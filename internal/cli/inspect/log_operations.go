@@ -6,14 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/internal/kube/audit"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/audit"
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
+	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -32,7 +34,7 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		}
 	}
 	if l.format == "json" {
-		return true, errors.Join(printJSONLines(l.cmd.OutOrStdout(), l.gaps), l.printOperationsJSON(report.Operations...))
+		return true, errors.Join(cli.PrintJSONLines(l.cmd.OutOrStdout(), l.gaps), l.printOperationsJSON(report.Operations...))
 	}
 	warnings, err := operations.Warnings(ctx, all.Store, s.Since, s.Until)
 	if err != nil {
@@ -47,16 +49,16 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		l.printLine("\nWarning Events:")
 	}
 	for _, w := range warnings {
-		l.printLine("  %s  %s", clock(w.First, time.Now()), escape(fmt.Sprintf("%s (%d×) %s -n %s: %s", w.Reason, w.Count, w.Object, w.Namespace, w.Message)))
+		l.printLine("  %s  %s", cli.Clock(w.First, time.Now()), escape(fmt.Sprintf("%s (%d×) %s -n %s: %s", w.Reason, w.Count, w.Object, w.Namespace, w.Message)))
 	}
 	l.printLine("")
-	if _, rest := objects.Abridge(report.Activities, 0); rest != "" {
+	if _, rest := query.Abridge(report.Activities, 0); rest != "" {
 		l.printLine("Not shown: %s; --summary -o wide lists them.", rest)
 	}
 	if n := len(report.Operations); n > 0 {
-		arguments := operationArguments(all, report.Operations[n-1])
-		cli.Printf(l.cmd, "A row's objects:  keelson log%s", arguments)
-		l.printUndo(all, report.Operations[n-1], arguments)
+		op := lastUndoable(ctx, all, report.Operations...)
+		cli.Printf(l.cmd, "A row's objects:  keelson log%s", operationArguments(all, cmp.Or(op, report.Operations[n-1])))
+		l.printUndo(all, op)
 	}
 	return true, nil
 }
@@ -74,10 +76,10 @@ func (l *logger) explainRows(all *source.Reader, report *operations.Report) {
 }
 
 // printOperation prints the row of one operation, and its objects.
-func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets objects.Targets) error {
+func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets query.Targets) error {
 	op, err := operations.Find(ctx, all.Store, targets, l.operation)
 	switch {
-	case errors.Is(err, objects.ErrArgument):
+	case errors.Is(err, query.ErrArgument):
 		return config.Usagef("%s; keelson log --operations lists the operations", err)
 	case err != nil:
 		return err
@@ -90,7 +92,7 @@ func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets
 		cli.Printf(l.cmd, "%s", fit("  "+o.Cells(0)[3], o.Details(), l.columns()))
 	}
 	cli.Printf(l.cmd, "")
-	l.printUndo(all, op, operationArguments(all, op))
+	l.printUndo(all, lastUndoable(ctx, all, op))
 	return nil
 }
 
@@ -99,9 +101,27 @@ func operationArguments(all *source.Reader, op *operations.Operation) string {
 	return fmt.Sprint(all.Scope(), " --operation=", op.Writes[0].Revision, all.SourceFlags("since"))
 }
 
-func (l *logger) printUndo(all *source.Reader, op *operations.Operation, arguments string) {
-	if all.InUse && !all.Raw && strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
-		cli.Printf(l.cmd, "To take it back:  keelson undo%s", arguments)
+// lastUndoable returns the newest of the last few operations whose undo would do something, or nil.
+// If there is no plan, undo itself says why, or finds one in the backups.
+func lastUndoable(ctx context.Context, all *source.Reader, ops ...*operations.Operation) *operations.Operation {
+	const most = 5
+	store := *all.Store
+	store.Audit, store.Warn = nil, func(string) {}
+	for _, op := range slices.Backward(ops[max(len(ops)-most, 0):]) {
+		if !all.InUse || all.Raw || !strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
+			continue
+		}
+		plan, err := undo.New(ctx, &store, undo.Request{Found: op})
+		if err != nil || len(plan.Steps)+len(plan.Advice)+len(plan.Problems) > 0 {
+			return op
+		}
+	}
+	return nil
+}
+
+func (l *logger) printUndo(all *source.Reader, op *operations.Operation) {
+	if op != nil {
+		cli.Printf(l.cmd, "To take it back:  keelson undo%s", operationArguments(all, op))
 	}
 }
 
@@ -132,7 +152,7 @@ func (l *logger) printRows(all *source.Reader, ops ...*operations.Operation) {
 	for _, op := range ops {
 		first, d := op.Writes[0], op.Describe()
 		addGaps(first.Revision)
-		user := cli.Truncate(escape(cmp.Or(d.User.String(), "unknown")), l.columns()/4)
+		user := cli.Abbreviate(escape(cmp.Or(d.User.String(), "unknown")), l.columns()/4)
 		rows = append(rows, operationRow{[3]string{fmt.Sprint(first.Revision), timeOf(first.LogLine), user}, d})
 	}
 	addGaps(math.MaxInt64)
@@ -158,19 +178,14 @@ func (l *logger) printRows(all *source.Reader, ops ...*operations.Operation) {
 	}
 }
 
-func timeOf(l *objects.LogLine) string {
+func timeOf(l *query.LogLine) string {
 	switch {
 	case l.Time != "":
-		return clock(objects.ParseTime(l.Time), time.Now())
+		return cli.Clock(query.ParseTime(l.Time), time.Now())
 	case l.Until != "":
-		return "until " + clock(objects.ParseTime(l.Until), time.Now())
+		return "until " + cli.Clock(query.ParseTime(l.Until), time.Now())
 	}
 	return "unknown"
-}
-
-// clock formats a time in the zone of now, with the date unless that is the same.
-func clock(at, now time.Time) string {
-	return strings.TrimPrefix(at.In(now.Location()).Format(time.DateTime), now.Format(time.DateOnly+" "))
 }
 
 // fit adds as many details to a line as there is room for, and counts the others. If not even one fits, they get a second line.
@@ -224,5 +239,5 @@ func (l *logger) printOperationsJSON(ops ...*operations.Operation) error {
 		}
 		rows = append(rows, r)
 	}
-	return printJSONLines(l.cmd.OutOrStdout(), rows)
+	return cli.PrintJSONLines(l.cmd.OutOrStdout(), rows)
 }

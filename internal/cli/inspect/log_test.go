@@ -2,6 +2,7 @@ package inspect_test
 
 import (
 	"fmt"
+	"regexp"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -92,4 +93,18 @@ func TestLogDatesTerminatingObject(t *testing.T) {
 	backup := t.TempDir() + "/b.db"
 	clitest.MustRun(t, "snapshot", "save", backup, "--endpoints="+s.Endpoint)
 	prints(t, clitest.ExitOK, "log ns/shop --from="+backup, "2020-01-02T03:04:05Z")
+}
+
+// TestOfferedUndo: undo would leave a new claim, so the summary offers the row before it.
+func TestOfferedUndo(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	s.Object("/registry/namespaces/default", "v1", "Namespace", managed("installer", "00"), "")
+	s.Object("/registry/configmaps/default/a", "v1", "ConfigMap", managed("helm", "00"), "")
+	s.Object("/registry/persistentvolumeclaims/default/a", "v1", "PersistentVolumeClaim", managed("kubectl", "00"), "")
+	prints(t, clitest.ExitOK, "log --operations --from="+s.Endpoint, "created pvc", "keelson undo -n default --operation=3")
+	prints(t, clitest.ExitOK, "log --operation=4 --from="+s.Endpoint, "created pvc", "~keelson undo")
+	if page := clitest.Visit(t, s.Endpoint).Get("/changes?since="); !regexp.MustCompile(`(?m)^\d 0 ?$`).MatchString(page) {
+		t.Errorf("without changes by controllers, the chart's axis must have one zero:\n%s", page)
+	}
 }

@@ -6,19 +6,20 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
 // teardownFields are those that change in the course of any deletion.
 var teardownFields = []string{
-	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata.ownerReferences",
+	"apiVersion", "status", "spec.finalizers", "metadata.finalizers", "metadata." + model.OwnersField,
 	"metadata.deletionTimestamp", "metadata.deletionGracePeriodSeconds",
 }
 
 // mergeFinal gives e the later changes that protect data, and warns of the others. Those may be
 // part of the teardown, such as scaling to zero or releasing a volume. A chosen revision is restored exactly.
-func (p *planner) mergeFinal(c *candidate, e *objects.Entry) {
+func (p *planner) mergeFinal(c *candidate, e *query.Entry) {
 	last := p.index[c.key].of(c).final
 	foreign := !strings.HasPrefix(c.key, p.Prefix) && !p.OpenShift("").Match([]byte(c.key))
 	if p.pastVersion() || foreign || last == nil || last.revision <= c.revision {
@@ -53,7 +54,7 @@ func (p *planner) mergeFinal(c *candidate, e *objects.Entry) {
 func takeProtective(kind string, fields, final map[string]any) {
 	switch kind {
 	case "PersistentVolume":
-		const policy = "persistentVolumeReclaimPolicy"
+		const policy = model.ReclaimPolicyField
 		if spec := nested.Map(fields, "spec"); spec != nil && nested.String(final, "spec", policy) == "Retain" {
 			spec[policy] = "Retain"
 		}

@@ -1,22 +1,28 @@
 package undo
 
 import (
+	"bytes"
 	"context"
+	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
-// each calls fn with the selected objects at a revision, without their values and field managers.
+// each calls fn with the selected objects at a revision, without their values and most field managers.
 func (o *observer) each(ctx context.Context, s past.Selection, revision int64, fn func(*decide.Live)) error {
 	short := *o.Store
-	short.SkipManaged, s.Thinned = true, true
+	s.Thinned = true
 	return o.Live(ctx, s, revision, func(v *past.Version) error {
+		// Managers show who is in charge of a claim or Secret, and whether a common label is a link of Argo CD.
+		vital := bytes.Contains(v.Key, []byte("/persistentvolumeclaims/")) || bytes.Contains(v.Key, []byte("/secrets/"))
+		short.SkipManaged = !vital && !bytes.Contains(v.Value, []byte("argocd-controller"))
 		fields := short.Peek(v).Object.Fields
 		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
 		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})
@@ -34,23 +40,17 @@ func (o *observer) readLive(ctx context.Context) error {
 		if c.Routine || len(c.Edits) == 0 {
 			continue
 		}
-		if c.Is("PersistentVolumeClaim") || c.Now.Terminating() || c.MayStartProgram() {
-			wanted["persistentvolumes"] = true
-		}
-		if decide.SyncOf(c.Newest()).Resource != "" {
-			for _, name := range decide.SyncResources {
-				wanted[name] = true
-			}
-		}
 		if c.Moved() {
 			definitions[c.Resource.Name+"."+c.Resource.Group] = true
 		}
 		releases[helm.ReleaseOf(c.Newest())] = true
 	}
 	delete(releases, helm.Release{})
-	return o.each(ctx, o.where(func(e *objects.Entry) bool {
+	return o.each(ctx, o.where(func(e *query.Entry) bool {
 		record := helm.RecordOf(e.Namespace, e.Name)
-		return wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
+		runsSyncs := e.Resource.Group == "apps" && gitops.RunBy(e.Name) != ""
+		syncs := runsSyncs || gitops.IsSync(e.Group())
+		return syncs || wanted[e.Group()] || e.Resource.Group == decide.AdmissionGroup || definitions[e.Name] || releases[record]
 	}), 0, o.addLive)
 }
 
@@ -59,7 +59,7 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	if !o.selects(func(c *decide.Change) bool { return c.MayStartProgram() || c.Now.Terminating() }) {
 		return nil
 	}
-	candidates := o.where(func(e *objects.Entry) bool {
+	candidates := o.where(func(e *query.Entry) bool {
 		c := o.changes[e.Key]
 		return writers.IsCustom(e.Resource) || c != nil && c.Now.Terminating()
 	})
@@ -76,7 +76,7 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	if err != nil || len(o.cluster.Waiting) == 0 {
 		return err
 	}
-	rights := o.where(func(e *objects.Entry) bool { return e.Resource.Group == "rbac.authorization.k8s.io" })
+	rights := o.where(func(e *query.Entry) bool { return e.Resource.Group == "rbac.authorization.k8s.io" })
 	add := func(live *decide.Live) { o.cluster.Rights = append(o.cluster.Rights, live) }
 	if err := o.each(ctx, rights, o.Revision, add); err != nil {
 		return err
@@ -84,13 +84,14 @@ func (o *observer) readWaiting(ctx context.Context) error {
 	return o.each(ctx, rights, 0, add)
 }
 
-// readGraph reads the namespaces in which owners or dependents matter.
+// readGraph reads the namespaces in which owners or dependents matter. From the
+// others, it reads the storage, and the objects that can link a step to it.
 func (o *observer) readGraph(ctx context.Context) error {
 	namespaces := make(map[string]bool)
 	for _, c := range o.changes {
 		switch {
 		case c.Routine, !c.Selected, len(c.Edits) == 0 && !c.Differs():
-		case c.Missing() && nested.List(c.Then.Fields, "metadata", "ownerReferences") != nil:
+		case c.Missing() && model.Owners(c.Then.Fields) != nil:
 			namespaces[""] = true // the owner may be cluster-scoped
 		case c.Now.Version == nil:
 		case c.Now.Created > o.Revision, c.Now.Terminating(), writers.IsCustom(c.Resource):
@@ -100,8 +101,28 @@ func (o *observer) readGraph(ctx context.Context) error {
 	for _, live := range o.cluster.Waiting {
 		namespaces[live.Namespace] = true
 	}
-	if len(namespaces) == 0 {
-		return nil
-	}
-	return o.each(ctx, o.where(func(e *objects.Entry) bool { return namespaces[""] || namespaces[e.Namespace] }), 0, o.cluster.Graph.Add)
+	near := func(namespace string) bool { return namespaces[""] || namespaces[namespace] }
+	linked := o.selects(func(c *decide.Change) bool {
+		return len(c.Edits) > 0 && (c.Instructs() || c.Is("CustomResourceDefinition"))
+	})
+	hasSyncs := slices.ContainsFunc(o.cluster.Live, func(live *decide.Live) bool { return live.IsSync() })
+	needed := o.where(func(e *query.Entry) bool {
+		switch e.Resource.Kind {
+		case "PersistentVolumeClaim", "PersistentVolume":
+			return true
+		case "Secret":
+			isNeeded := linked && helm.RecordOf(e.Namespace, e.Name) == helm.Release{} && hasSyncs
+			return isNeeded || near(e.Namespace)
+		case "", "Namespace", "CustomResourceDefinition", "StatefulSet":
+			return linked || near(e.Namespace)
+		}
+		return near(e.Namespace)
+	})
+	return o.each(ctx, needed, 0, func(live *decide.Live) {
+		if near(live.Namespace) {
+			o.cluster.Graph.Add(live)
+		} else {
+			o.cluster.Graph.AddDistant(live)
+		}
+	})
 }

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/kube/objects"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -22,7 +22,7 @@ const maxRanges = 500
 func (o *observer) readEdits(ctx context.Context) error {
 	s, wanted := past.Selection{Before: true, Pick: past.PickActivity, After: o.Revision, IgnoreStatus: true}, make(map[string]*decide.Change)
 	selective := len(o.By) > 0 || o.operation != nil
-	if selective { // any edit may be the one to go back to
+	if selective || o.Until != 0 { // any edit may be the one to go back to
 		s.Pick = past.PickEdits
 	}
 	for key, c := range o.changes {
@@ -57,16 +57,16 @@ func (o *observer) readEdits(ctx context.Context) error {
 	return err
 }
 
-func (o *observer) addEdit(c *decide.Change, v *past.Version, line *objects.LogLine) {
+func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLine) {
 	e := decide.Edit{
-		Event: line.Event(), By: line.By, Revision: v.Revision, Time: objects.ParseTime(line.Time), Text: line.Describe(3),
+		Event: line.Event(), By: line.By, Revision: v.Revision, Time: query.ParseTime(line.Time), Text: line.Describe(3),
 		Gap: v.Thinned > 0 || v.Unseen != 0, User: line.User, InOperation: o.operation != nil && o.operation.Has(v.Revision),
 	}
 	if len(v.Value) > 0 {
 		e.After.Version = retain(v)
 	}
 	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted) // it may be the first readable copy
-	if n := len(c.Edits); n > 0 && continues(c.Edits[n-1], e) && !rewrite {
+	if n := len(c.Edits); n > 0 && o.continues(c.Edits[n-1], e) && !rewrite {
 		c.Edits[n-1].After = e.After
 		return
 	}
@@ -77,9 +77,10 @@ func (o *observer) addEdit(c *decide.Change, v *past.Version, line *objects.LogL
 }
 
 // continues reports whether two edits can be one. A lock may have thousands.
-func continues(a, b decide.Edit) bool {
+func (o *observer) continues(a, b decide.Edit) bool {
 	sameWriter := slices.Equal(a.By, b.By) && a.User == b.User && a.InOperation == b.InOperation
-	return a.Event == writers.Changed && b.Event == writers.Changed && a.Gap == b.Gap && sameWriter
+	samePeriod := a.Gap == b.Gap && a.IsLater(o.Until) == b.IsLater(o.Until)
+	return a.Event == writers.Changed && b.Event == writers.Changed && samePeriod && sameWriter
 }
 
 // decodeEdits decodes each value once. Most are the earlier or the current one.
@@ -134,7 +135,7 @@ func (o *observer) readTime(ctx context.Context) error {
 	s := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix)}, Before: true, Revisions: []int64{o.Revision}}
 	return o.Versions(ctx, s, func(v *past.Version) error {
 		if v.Revision == o.Revision {
-			o.Time = cmp.Or(objects.ParseTime(o.LineOf(o.ParseKey(v)).Time), o.Time)
+			o.Time = cmp.Or(query.ParseTime(o.LineOf(o.ParseKey(v)).Time), o.Time)
 		}
 		return nil
 	})

@@ -17,6 +17,9 @@
 //   - A volume's binding and size, claim templates, any policy Retain, and replicas whose claims would be deleted.
 //   - A CRD that would lose fields, and a custom resource that has gained a claim.
 //   - The deletion of a volume that was not retained.
+//   - A step that endangers a volume which cannot be retained, or after which a sync could delete a new
+//     snapshot or custom resource with finalizers.
+//   - Unless the user names it or its operation, the new labels and annotations of an object with data.
 //
 // # Operators
 //
@@ -30,27 +33,31 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/kube/activity/operations"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/internal/kube/objects"
-	"github.com/keelson-io/keelson/internal/kube/operations"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/internal/kube/writers"
 	"github.com/keelson-io/keelson/pkg/past"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // Request says what to take back.
 type Request struct {
-	Targets  objects.Targets // empty: the store's namespace with its Helm releases, or all namespaces
+	Targets  query.Targets // empty: the store's namespace with its Helm releases, or all namespaces
 	Revision int64
 	Time     time.Time     // by which the user has selected that revision, or zero
+	Until    int64         // the last revision to take back; 0: the newest
 	By       writers.Names // empty: all
-	Exclude  []string      // types, TYPE/NAME, and names of objects or writers
+	Exclude  []string      // types, TYPE/NAME, and names of objects, writers or users
 	Include  []decide.Reason
 
 	// Operation, unless it is 0, is the revision of a write whose operation alone goes back. It replaces Revision and By.
 	Operation int64
+	Found     *operations.Operation // replaces Operation, if the caller has already read it
+
+	Unretainable map[string]string // from an earlier plan
 }
 
 // Plan is a decided plan that can be shown and applied.
@@ -59,10 +66,14 @@ type Plan struct {
 	Revision int64
 	Time     time.Time // of that revision; zero if it is unknown
 	Newest   int64     // the revision that it starts from
+	Until    int64     // the last revision that it takes back
 
 	Operation *operations.Operation // nil unless one was requested
 
-	masker     *objects.Store          // without a reader
+	// Unretainable has the volumes that Check could not retain, with the reasons. A plan that knows them leaves the steps that need them.
+	Unretainable map[string]string
+
+	masker     *query.Store            // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
 	returning  map[string]*decide.Step // the objects of deleted, by title
 	namespaces []*decide.Live          // they identify the cluster
@@ -70,22 +81,26 @@ type Plan struct {
 	// Set by Check.
 	served    map[*decide.Step]map[string]any // the object from which the target was last made
 	postponed bool                            // a gate has refused a step
+
+	retained map[*decide.Step]bool // by Apply
 }
 
 // New makes a plan, which stays valid after the store is closed. The store must have the cluster's current state.
-func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
+func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	o, err := observe(ctx, store, r)
 	if err != nil {
 		return nil, err
 	}
 	r = o.Request
 	p := &Plan{
-		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &objects.Store{Options: store.Options, Prefix: store.Prefix},
-		served: make(map[*decide.Step]map[string]any),
+		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &query.Store{Options: store.Options, Prefix: store.Prefix},
+		served: make(map[*decide.Step]map[string]any), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
 	}
 	p.Newest, _ = store.Revisions()
+	p.Until = cmp.Or(r.Until, p.Newest)
 	request := &decide.Request{
-		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil, NotBy: r.Exclude, Include: r.Include,
+		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil,
+		Until: r.Until, NotBy: r.Exclude, Include: r.Include, Unretainable: r.Unretainable,
 	}
 	if p.Plan, err = decide.New(request, &o.cluster); err != nil {
 		return nil, err
@@ -99,7 +114,7 @@ func New(ctx context.Context, store *objects.Store, r Request) (*Plan, error) {
 }
 
 // planRecreation lets package undelete order the deleted objects, and drop those that Kubernetes creates.
-func (p *Plan) planRecreation(ctx context.Context, store objects.Store, r Request) (err error) {
+func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request) (err error) {
 	request := undelete.Request{Revision: r.Revision, Apply: true}
 	if slices.Contains(r.Include, decide.Jobs) {
 		request.Include = []string{undelete.Reason(manifest.Ended).Override()}
@@ -143,11 +158,21 @@ func (p *Plan) planRecreation(ctx context.Context, store objects.Store, r Reques
 	return nil
 }
 
-// Within reports whether a newer plan still has all steps of p. An object may have come to own a claim, for example.
+// Within reports whether a newer plan still has all steps of p, and retains no further volume.
+// An object may have come to own a claim, for example.
 func (p *Plan) Within(newer *Plan) bool {
-	actions := make(map[string]decide.Action)
-	for _, s := range newer.Steps {
-		actions[s.Title] = s.Action
+	id := func(s *decide.Step) string { return string(s.Action) + " " + s.Title }
+	missing := make(map[string]bool)
+	for _, s := range p.Steps {
+		if s.Action != decide.Complete {
+			missing[id(s)] = true
+		}
 	}
-	return !slices.ContainsFunc(p.Steps, func(s *decide.Step) bool { return s.Action != decide.Complete && actions[s.Title] != s.Action })
+	for _, s := range newer.Steps {
+		if s.Action == decide.Retain && !missing[id(s)] {
+			return false
+		}
+		delete(missing, id(s))
+	}
+	return len(missing) == 0
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 )
 
 // Advice is a next step for the user.
@@ -25,6 +25,7 @@ type Command struct {
 	Objects   []string // empty: the whole namespace
 	Namespace string
 	Include   Reason
+	Unbounded bool // it takes back an earlier command of the same advice, and so cannot leave all later changes
 }
 
 // Advise adds advice, unless it has no command. It merges advice that has the same purpose.
@@ -41,6 +42,16 @@ func (p *Plan) Advise(a Advice) {
 	to.Commands = appendNew(to.Commands, a.Commands)
 	to.Finally = appendNew(to.Finally, a.Finally)
 	to.Afterwards = appendNew(to.Afterwards, a.Afterwards)
+}
+
+// offer adds a command that the user may want later.
+func (p *Plan) offer(why string, c Command) {
+	i := slices.IndexFunc(p.Options, func(other Advice) bool { return other.Why == why })
+	if i < 0 {
+		i = len(p.Options)
+		p.Options = append(p.Options, Advice{Why: why})
+	}
+	p.Options[i].Commands = append(p.Options[i].Commands, c)
 }
 
 func appendNew(all, more []Command) []Command {
@@ -76,9 +87,17 @@ func (o *Object) undo(include Reason) Command {
 	return Command{Objects: []string{o.Ref}, Namespace: o.Namespace, Include: include}
 }
 
+// undoAdvised returns the command that brings an object back after the user has deleted it as advised.
+func (o *Object) undoAdvised() Command {
+	c := o.undo(Controlled)
+	c.Unbounded = true
+	return c
+}
+
 // advise adds the next steps, in the order in which they are safe to take.
 func (d *decider) advise() {
 	d.adviseOnSyncs()
+	d.adviseOnAdopted()
 	d.adviseOnDeletions()
 	d.adviseOnOutside()
 	for _, it := range d.items {

@@ -6,8 +6,9 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 )
 
@@ -41,10 +42,10 @@ func (d *decider) decide(it *item) {
 
 func (d *decider) decideNew(it *item) {
 	reason := it.reasonToLeave(writers.Created, it.creators())
-	if reason == Controlled && holdsData(it.Resource) && !writers.IsOwned(it.Now.Fields) {
+	if reason == Controlled && it.holdsData() && !model.IsOwned(it.Now.Fields) {
 		reason = "" // such as the claim of a StatefulSet: it stays for its data
 	}
-	if reason == "" {
+	if reason == "" || reason == Secrets {
 		d.planDeletion(it)
 		return
 	}
@@ -98,8 +99,15 @@ func (d *decider) planDeletion(it *item) {
 	case loss != "" && !d.includes(Data):
 		d.leave(Data, it, "not deleted: "+loss)
 		d.kept = append(d.kept, it)
+	case d.onlyCopy(it) != "":
+		d.leave(Secrets, it, "not deleted: "+d.onlyCopy(it))
+		if !it.Is("Secret") { // which needs nothing else
+			d.kept = append(d.kept, it)
+		}
 	case it.obstacle != "":
 		d.refuse(it, it.obstacle)
+	case !d.assess(Delete, it, nil):
+		d.hold(it, "deleted")
 	case adopted != nil:
 		d.add(Delete, it, nil, "what it owns stays, because "+adopted.Title+" is older")
 		it.step.Orphans = true
@@ -119,7 +127,11 @@ func (d *decider) planRevert(it *item) {
 		d.leave(reason, it, "")
 		return
 	}
+	it.hasData = d.hasData(it)
 	r := it.revert(it.Now.Fields)
+	if it.rescued != "" {
+		r.kept = append(r.kept, kept{Later, it.rescued})
+	}
 	for _, k := range r.kept {
 		d.leave(k.reason, it, "keeps "+k.fields)
 	}
@@ -133,6 +145,8 @@ func (d *decider) planRevert(it *item) {
 	case claim != nil:
 		d.leave(Data, it, "not reverted: its controller could delete the new "+claim.Title)
 		d.kept = append(d.kept, it)
+	case !d.assess(Revert, it, r.target):
+		d.hold(it, "reverted")
 	default:
 		d.add(Revert, it, r.target, credentialNotes(it.Now.Fields, r.target)...)
 		if slices.ContainsFunc(it.step.Cause.By, it.overrides) {

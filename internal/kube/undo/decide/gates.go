@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
@@ -21,6 +22,7 @@ type Phase int
 // The phases.
 const (
 	admitting  Phase = iota
+	retaining        // before any controller has something to react to
 	unblocking       // objects that could refuse or override the other steps
 	preparing        // what workloads read when they start
 	Recreating
@@ -34,9 +36,11 @@ func (s *Step) Phase() Phase {
 	switch {
 	case s.Action == Recreate, s.Action == Complete:
 		return Recreating
+	case s.Action == Retain:
+		return retaining
 	case s.Resource.Group == AdmissionGroup:
 		return admitting
-	case s.Action == Delete && holdsData(s.Resource):
+	case s.Action == Delete && s.holdsData():
 		return destroying
 	case s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
 		return unblocking
@@ -99,7 +103,7 @@ func refusalSigns(o *Object, fields map[string]any) (signs []string) {
 		return []string{"quota: " + o.Name}
 	case o.Is("LimitRange"):
 		return []string{" usage per ", " ratio per "}
-	case o.Is("Namespace") && markOf(fields, "pod-security.kubernetes.io/enforce") != "":
+	case o.Is("Namespace") && model.Mark(fields, "pod-security.kubernetes.io/enforce") != "":
 		return []string{"violates PodSecurity"}
 	case o.custom() && policyResource.MatchString(o.resourceName()):
 		return []string{o.Name}
@@ -186,7 +190,7 @@ func (d *decider) addRemedies(o *Live) {
 		}
 		add(Advice{
 			Why:      "If the webhook cannot start, remove it until the undo is done; it checks nothing meanwhile",
-			Commands: []Command{o.kubectl("delete")}, Afterwards: []Command{o.undo(Controlled)},
+			Commands: []Command{o.kubectl("delete")}, Afterwards: []Command{o.undoAdvised()},
 		}, unreachable)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // Graph has the references among the current objects, without their fields. Its zero value is empty.
@@ -13,6 +15,14 @@ type Graph struct {
 	dependents map[string][]*node    // by the UID of their owner
 	mounts     map[[2]string][]*node // the pods that use a claim, by its namespace and name
 	unreadable string                // an object that may hold data, and whose owners are unknown
+
+	// For reach.go.
+	tracked   map[gitops.Link][]*node
+	readers   map[[2]string][]*node // the custom resources that may refer to an object, by its namespace and name
+	instances map[string][]*node    // by the name of their definition
+	claims    []*node
+	generated []*node          // the Secrets that have values from neither a chart nor a sync
+	volumes   map[string]*Live // by name, and by the namespace and name of their claim
 }
 
 type node struct {
@@ -24,31 +34,49 @@ type node struct {
 	turnover   bool   // only set for a dependent
 	volume     string // of a claim
 	replicas   int64  // of a StatefulSet that can be scaled to zero and back without a loss
+
+	readable   bool
+	modified   int64
+	tracked    bool
+	deleted    bool // a claim that lasts only as long as its pods
+	operated   bool // a claim that an unfamiliar program has written
+	identities []gitops.Link
+	targets    []string // the namespaces that a custom resource names
 }
 
-// Add adds a current object.
+// Add adds a current object from a namespace in which undo may delete its owner.
 func (g *Graph) Add(o *Live) {
+	if matters := o.holdsData() || o.custom(); matters && o.Fields == nil {
+		g.unreadable = o.Title
+	}
+	g.AddDistant(o)
+}
+
+// AddDistant adds a current object that only a controller can reach.
+func (g *Graph) AddDistant(o *Live) {
 	if g.byUID == nil {
 		g.byUID, g.dependents, g.mounts = make(map[string]*node), make(map[string][]*node), make(map[[2]string][]*node)
+		g.tracked, g.readers = make(map[gitops.Link][]*node), make(map[[2]string][]*node)
+		g.instances, g.volumes = make(map[string][]*node), make(map[string]*Live)
 	}
 	if o.Fields == nil {
-		if holdsData(o.Resource) || o.custom() {
-			g.unreadable = o.Title
-		}
+		g.link(&node{Object: o.Object, created: o.Created}, o)
 		return
 	}
 	protected, _ := protection(o.Fields)
-	n := &node{Object: o.Object, uid: uidOf(o.Fields), created: o.Created, precious: lossOf(&o.Object, o.Fields) != "", spared: o.Excluded || protected}
+	n := &node{Object: o.Object, uid: model.UID(o.Fields), created: o.Created}
+	n.precious, n.spared = lossOf(&o.Object, o.Fields) != "", o.Excluded || protected
 	g.byUID[n.uid] = n
-	for _, ref := range ownersOf(o.Fields) {
+	for _, ref := range model.Owners(o.Fields) {
 		n.owner, n.turnover = nested.String(ref, "uid"), writers.IsTurnover(o.Resource, o.Fields)
 		g.dependents[n.owner] = append(g.dependents[n.owner], n)
 	}
+	g.link(n, o)
 	switch o.Resource.Kind {
 	case "PersistentVolumeClaim":
-		n.volume = volumeOf(o.Fields)
+		n.volume = model.VolumeOf(o.Fields)
 	case "StatefulSet":
-		if n.owner == "" && !deletesClaims(o.Fields, "whenScaled") {
+		if n.owner == "" && !model.DeletesClaims(o.Fields, "whenScaled") {
 			n.replicas = nested.Get[int64](o.Fields, "spec", "replicas")
 		}
 	case "Pod":
@@ -66,7 +94,7 @@ func (g *Graph) podsOf(claim *Object) []*node {
 // below returns the objects that the garbage collector may delete with an owner.
 func (g *Graph) below(owner map[string]any) (all []*node) {
 	seen := make(map[*node]bool) // references can form a cycle
-	for queue := slices.Clone(g.dependents[uidOf(owner)]); len(queue) > 0; queue = queue[1:] {
+	for queue := slices.Clone(g.dependents[model.UID(owner)]); len(queue) > 0; queue = queue[1:] {
 		if n := queue[0]; !seen[n] {
 			seen[n] = true
 			all = append(all, n)

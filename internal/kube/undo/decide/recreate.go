@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // planRecreation handles the deleted objects.
@@ -40,8 +42,10 @@ func (d *decider) recreate(it *item) {
 		d.refuse(it, it.obstacle)
 	case it.runsOnce() && !d.includes(Jobs):
 		d.leave(Jobs, it, "")
-	case it.Is("PersistentVolume") && !retained(it.last().Fields) && !d.includes(Data):
+	case it.Is("PersistentVolume") && !model.Retained(it.last().Fields) && !d.includes(Data):
 		d.leave(Data, it, "not recreated: its reclaim policy has erased it, or could do so")
+	case it.hazard != "":
+		d.hold(it, "recreated")
 	default:
 		d.add(Recreate, it, it.restored(), credentialNotes(nil, it.Then.Fields)...)
 	}
@@ -72,17 +76,18 @@ func (it *item) restored() map[string]any {
 	if it.request.includes(Controlled) {
 		return nil
 	}
+	it.hasData = it.holdsData()
 	target := it.revert(last).target
 	if !it.custom() && Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
 		return nil
 	}
-	nested.Map(target, "metadata")["managedFields"] = it.Managers(last)
-	return Keep(target, it.Then.Fields, []Path{{"metadata", "ownerReferences"}})
+	model.SetEntries(target, it.Managers(last))
+	return Keep(target, it.Then.Fields, []Path{{"metadata", model.OwnersField}})
 }
 
 // reasonToStayDeleted is empty if an object returns even though none of its owners does.
 func (d *decider) reasonToStayDeleted(it *item) Reason {
-	owners := ownersOf(it.Then.Fields)
+	owners := model.Owners(it.Then.Fields)
 	if reason := it.reasonToLeave(writers.Deleted, nil); reason != "" || len(owners) == 0 || d.includes(Controlled) {
 		return reason
 	}
@@ -96,9 +101,13 @@ func (d *decider) reasonToStayDeleted(it *item) Reason {
 func (d *decider) chooseDeleted() map[*item]bool {
 	chosen, parents := make(map[*item]bool), make(map[string]*item)
 	choose := func(it *item) {
+		if chosen[it] {
+			return
+		}
 		chosen[it] = true
-		if it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
-			parents[uidOf(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
+		safe := it.Now.exists() || d.assess(Recreate, it, it.Then.Fields)
+		if safe && it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
+			parents[model.UID(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
 		}
 	}
 	candidates := slices.DeleteFunc(slices.Clone(d.items), func(it *item) bool {
@@ -109,10 +118,11 @@ func (d *decider) chooseDeleted() map[*item]bool {
 			choose(it)
 		}
 	}
-	for before := 0; before < len(chosen); {
+	syncs := d.changedSyncs()
+	for before := -1; before < len(chosen); {
 		before = len(chosen)
 		for _, it := range candidates {
-			if it.wentWith(parents) {
+			if it.wentWith(parents) || it.prunedBy(syncs, parents) {
 				choose(it)
 			}
 		}
@@ -127,7 +137,7 @@ func (it *item) wentWith(parents map[string]*item) bool {
 		return true
 	}
 	var owners []*item
-	for _, ref := range ownersOf(it.Then.Fields) {
+	for _, ref := range model.Owners(it.Then.Fields) {
 		owners = append(owners, parents[nested.String(ref, "uid")])
 	}
 	if len(owners) > 0 && !slices.ContainsFunc(owners, func(owner *item) bool { return owner != nil }) {
@@ -138,5 +148,37 @@ func (it *item) wentWith(parents map[string]*item) bool {
 	all := append(owners, parents["Namespace/"+it.Namespace], parents["CustomResourceDefinition/"+it.resourceName()])
 	return slices.ContainsFunc(all, func(parent *item) bool {
 		return parent != nil && (!controlled || parent.deletion().Revision <= it.deletion().Revision)
+	})
+}
+
+// changedSyncs indexes the syncs among the changes by their earlier UIDs and links.
+func (d *decider) changedSyncs() map[string]*item {
+	syncs := make(map[string]*item)
+	for _, it := range d.items {
+		for _, link := range gitops.Identities(it.resourceName(), it.Then.Fields) {
+			syncs[link.String()], syncs[model.UID(it.Then.Fields)] = it, it
+		}
+	}
+	return syncs
+}
+
+// prunedBy is wentWith for the objects of a sync. A sync that is only reverted applies its objects
+// again by itself, but its claims must be there first, or it would start on empty volumes.
+func (it *item) prunedBy(syncs, parents map[string]*item) bool {
+	above := []*item{it}
+	for i := 0; i < len(above); i++ {
+		for _, id := range gitops.Parents(above[i].Then.Fields) {
+			if sync := syncs[id]; sync != nil && !slices.Contains(above, sync) {
+				above = append(above, sync)
+			}
+		}
+	}
+	ownerless := len(model.Owners(it.Then.Fields)) == 0 // an operator may copy the marks of its resource
+	return ownerless && slices.ContainsFunc(above[1:], func(sync *item) bool {
+		if parents[model.UID(sync.Then.Fields)] != nil {
+			return sync.deletion().Revision <= it.deletion().Revision
+		}
+		reverted := sync.step != nil && sync.step.Action == Revert && !Same(gitops.Inputs(sync.Now.Fields), gitops.Inputs(sync.step.Target))
+		return reverted && it.kind().Irreplaceable
 	})
 }

@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/internal/kube/restore"
-	"github.com/keelson-io/keelson/internal/kube/writers"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past/change"
 )
@@ -30,6 +31,12 @@ type item struct {
 	heldFor  []*Live // the objects whose finalizers are that obstacle
 	assumed  bool    // Then was unreadable, and is a later version that no recorded writer has changed
 	scaling  scaling
+	hasData  bool // its deletion would destroy data
+	blocks   bool // a step waits until it is detached from its sync
+	risk
+
+	generators []string // see findGenerators
+	rescued    string   // the fields that keepRescue has added to Then
 
 	// Converts means that its two API versions may have different fields, so it must be read and written in the earlier one.
 	Converts bool
@@ -45,7 +52,7 @@ func (d *decider) newItem(c *Change) *item {
 	switch {
 	case d.protected(c):
 		it.skip = Protected
-	case c.Excluded, d.NotBy.Match() && slices.ContainsFunc(c.Edits, func(e Edit) bool { return len(e.By) == 0 }):
+	case c.Excluded, slices.ContainsFunc(c.Edits, d.excludesWhole):
 		it.skip = Excluded
 	case len(d.By) > 0, d.Operation:
 		it.attribute()
@@ -53,8 +60,20 @@ func (d *decider) newItem(c *Change) *item {
 	if it.Then.Terminating() { // its deletion was already decided
 		it.Then = State{}
 	}
+	it.keepRescue()
+	it.findGenerators()
 	return it
 }
+
+// excludesWhole reports whether an excluded edit keeps its whole object, because no field manager says which fields it has set.
+func (r *Request) excludesWhole(e Edit) bool {
+	byUser := e.User.Name != "" && r.NotBy.Match(e.User.Names()...)
+	unknown := len(e.By) == 0 && r.NotBy.Match()
+	return byUser || unknown
+}
+
+// chosen reports whether the user has picked this very change, and not only a period.
+func (it *item) chosen() bool { return it.Selected && (it.Named || it.request.Operation) }
 
 // wanted reports whether the request covers the change.
 func (it *item) wanted() bool { return it.Selected && it.skip == "" && !it.Routine }
@@ -99,9 +118,9 @@ func (d *decider) findProtectedNamespaces() {
 // Untouched reports whether an object's managedFields show that nobody has set a field after a time.
 func Untouched(fields map[string]any, since time.Time) bool {
 	// Keys are rotated with kubectl replace, which rewrites this annotation.
-	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + restore.LastApplied}.replace(nil, map[string]any{}))
-	entries := slices.DeleteFunc(slices.Clone(writers.Entries(fields)), func(entry any) bool { return Same(nested.Map(entry, "fieldsV1"), record) })
-	last := change.Last(map[string]any{"metadata": map[string]any{"managedFields": entries}}).At
+	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + apply.LastApplied}.replace(nil, map[string]any{}))
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), func(entry any) bool { return Same(model.FieldSet(entry), record) })
+	last := change.Last(model.OnlyEntries(entries)).At
 	return !last.IsZero() && !last.After(since)
 }
 
@@ -172,24 +191,27 @@ func (it *item) creators() (by []string) {
 			by = e.By
 		}
 	}
-	if slices.Contains(by, restore.FieldManager) { // it restores the objects of controllers too
+	if slices.Contains(by, apply.FieldManager) { // it restores the objects of controllers too
 		return nil
 	}
 	return by
 }
 
 // writerReasons are the results of reasonToLeave.
-var writerReasons = []Reason{Excluded, Controlled, Doubtful}
+var writerReasons = []Reason{Excluded, Controlled, Doubtful, Secrets}
 
 // reasonToLeave says why an event stays because of who has caused it; "" if it goes back.
 func (it *item) reasonToLeave(event writers.Event, by []string) Reason {
 	v, q := it.evidence.Judge(it.subject, event, by), it.request
+	generated := it.generated(event, by)
 	if len(by) == 0 {
 		by = it.subject.Managers
 	}
 	switch {
 	case len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !q.NotBy.Match(name) }), q.NotBy.Match(v.Writer):
 		return Excluded
+	case v.Role() == writers.Person && generated:
+		return Secrets
 	case v.Role() == writers.Person, q.includes(Controlled), q.By.Match(v.Writer):
 		return ""
 	case v.Role() == writers.Controller:
