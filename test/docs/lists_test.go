@@ -14,7 +14,7 @@ import (
 
 // reference matches `path`, `path TestName`, `TestName` and `/subtest`, each with an optional
 // subtest. A reference without a path continues the one before it.
-var reference = regexp.MustCompile("`(?:((?:docs|internal|pkg|test)/[^` ]+) ?)?(Test\\w+)?(?:/([^` ]+))?`")
+var reference = regexp.MustCompile("`(?:((?:bench|docs|internal|pkg|test)/[^` ]+) ?)?(Test\\w+)?(?:/([^` ]+))?`")
 
 // TestLists checks that the files and tests named in test/advice.md and test/claims.md exist.
 func TestLists(t *testing.T) {
