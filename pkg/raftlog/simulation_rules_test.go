@@ -120,6 +120,7 @@ var scenarios = []scenario{
 		term := w.record().Term
 		w.link(a.id, b.id).cut = w.now + 2*simTick
 		b.crash(true)
+		w.wait(2 * w.plan.latency) // a message in flight would tell it of the leader
 		b.start()
 		if w.wait(2 * simElection); w.record().Term > term && w.record().Vote == b.id {
 			w.failf("a healthy leader was deposed")

@@ -108,3 +108,16 @@ func TestSnapshotProgress(t *testing.T) {
 		}
 	})
 }
+
+// After an error, the leader would send the snapshot again forever.
+func TestUnneededSnapshotCountsAsReceived(t *testing.T) {
+	mustPlay(t, func(w *world, a, b *host) {
+		var data bytes.Buffer
+		a.must(a.log.WriteSnapshot(context.Background(), &data))
+		w.progress()
+		b.do(func() {
+			b.call(0, func(ctx context.Context, l *Log) error { return l.ReadSnapshot(ctx, &data) }, b.must)
+		})
+		w.progress()
+	})
+}

@@ -48,10 +48,9 @@ const (
 
 // simRegressions are seeds that fail if a safeguard is removed.
 var simRegressions = []uint64{
-	2, 17, // holdVotes
-	26,  // the rules in commit.go
-	162, // a snapshot that is not needed counts as received
-	167, // a node answers a member that it does not know yet
+	15,  // the rules in commit.go
+	148, // holdVotes
+	340, // a node answers a member that it does not know yet
 }
 
 // TestSimulation runs KEELSON_SEEDS seeds, from KEELSON_SEED on. Without either variable it
