@@ -134,8 +134,12 @@ helm: $(KEELSON_HELM) $(KEELSON_MINIO)
 ARGOCD_VERSION = 3.4.3
 KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
 
+# Argo CD serves its metrics on all addresses, so the tests get a network of their own, where nothing can be downloaded.
 argocd: $(KEELSON_ARGOCD_BIN)
-	cd apiserver && KEELSON_ARGOCD_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) .
+	$(MAKE) -C .. build
+	cd harness && $(AS_BUILT) go run ./cmd/tools kube-apiserver kube-controller-manager kubectl
+	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_ARGOCD_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) \
+		-exec $(ROOT)/.ci/isolated .
 
 $(KEELSON_CACHE)/argocd-%/bin:
 	$(call conda,argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
