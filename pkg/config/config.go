@@ -1,6 +1,6 @@
 // Package config reads the server's settings. In order of precedence they come from flags,
 // KEELSON_* variables, etcd's ETCD_* variables, a YAML file, a preset and the defaults. As in etcd,
-// ETCD_* variables are ignored if there is a file.
+// ETCD_* variables are ignored if there is a file. The file includes its generated settings; see internal/base/generated.
 //
 // The flags are the only list of settings. A variable is the flag's name in
 // capitals with underscores and a prefix; a key of the file is the flag's
@@ -179,9 +179,9 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 				errs = append(errs, fmt.Sprintf("%s=%q: %s", v.name, v.value, reason(err)))
 			}
 		} else if v, ok := file[f.Name]; ok {
-			c.origins[f.Name] = fmt.Sprintf("%s, line %d: %s", c.ConfigFile, v.line, f.Name)
+			c.origins[f.Name] = v.origin(c.ConfigFile, f.Name)
 			if err := fs.Set(f.Name, v.text); err != nil {
-				errs = append(errs, fmt.Sprintf("%s, line %d: %s: %q: %s", c.ConfigFile, v.line, f.Name, v.text, reason(err)))
+				errs = append(errs, fmt.Sprintf("%s: %q: %s", c.origins[f.Name], v.text, reason(err)))
 			}
 		}
 	})

@@ -17,21 +17,56 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/keelson-io/keelson/internal/base/generated"
 )
 
 // fileValue is a value from the file, in the syntax of its flag.
 type fileValue struct {
 	text string
-	line int
+	line int // 0 for a generated setting
 }
 
-// readFile reads a YAML or JSON mapping from flag names to values. A list may be a sequence
-// or comma-separated text. All errors are reported together.
+// origin says where the value of the flag called name is written.
+func (v fileValue) origin(configFile, name string) string {
+	if v.line == 0 {
+		return generated.Path(configFile) + ": " + name
+	}
+	return fmt.Sprintf("%s, line %d: %s", configFile, v.line, name)
+}
+
+// readFile reads a configuration file together with its generated settings.
 func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, Usagef("--config-file: %s", err)
 	}
+	own, err := c.parseFile(path, content, fs)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := generated.Read(path)
+	if err != nil {
+		return nil, Usagef("%s", err)
+	}
+	values := map[string]fileValue{}
+	maps.Copy(values, own)
+	for name, text := range settings.InEffect(content) {
+		switch {
+		case text == "":
+			delete(values, name)
+		case fs.Lookup(name) == nil:
+			return nil, Usagef("%s: %s", generated.Path(path), unknownKey(name, fs))
+		default:
+			values[name] = fileValue{text: text}
+		}
+	}
+	return values, nil
+}
+
+// parseFile parses a YAML or JSON mapping from flag names to values. A list may be a sequence
+// or comma-separated text. All errors are reported together.
+func (c *Config) parseFile(path string, content []byte, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	var doc yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(content))
 	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/base/startup"
 )
 
@@ -58,7 +59,7 @@ func (c cluster) prepareSteps() []Step {
 		{"block writes to etcd", c.fenceEtcd},
 		{"stop " + c.distribution().describe(true).stops + ", and keep the old data as " + c.oldFiles()[0] + aside, c.stopEtcd},
 		{"import it into " + c.DataDir + ", and verify the copy", c.importCopy},
-		{"add the cluster's settings to " + c.ConfigFile + ", and start keelson on etcd's peer port", c.startNode},
+		{"add the cluster's settings to " + generated.Path(c.ConfigFile) + ", and start keelson on etcd's peer port", c.startNode},
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -96,29 +95,15 @@ func (c cluster) nodeSettings() [][2]string {
 	}
 }
 
-func (c cluster) editSettings(edit func(text, key, value string) (string, error)) error {
-	content, err := os.ReadFile(c.ConfigFile)
-	if err != nil {
-		return err
-	}
-	text := string(content)
-	for _, setting := range c.nodeSettings() {
-		if text, err = edit(text, setting[0], setting[1]); err != nil {
-			return fmt.Errorf("%s: %w", c.ConfigFile, err)
-		}
-	}
-	if text == string(content) { // a read-only file must not prevent the rollback
-		return nil
-	}
-	return rewrite(c.ConfigFile, text)
-}
-
 func (c cluster) startNode(ctx context.Context) error {
 	token, err := c.derive("token " + c.ID)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(write(c.Root+tokenFile, token+"\n"), c.editSettings(withSetting)); err != nil {
+	if err := write(c.Root+tokenFile, token+"\n"); err != nil {
+		return err
+	}
+	if err := c.generate(c.nodeSettings()); err != nil {
 		return err
 	}
 	if err := c.exec(ctx, []string{"chown", "-RH", c.User + ":", c.DataDir, c.Root + tokenFile}); err != nil {
@@ -168,8 +153,10 @@ func (c cluster) leaveKeelson(ctx context.Context) error {
 	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
 		return err
 	}
-	err := c.editSettings(func(text, key, _ string) (string, error) { return withoutSetting(text, key) })
-	if err := cmp.Or(err, remove(c.Root+tokenFile)); err != nil {
+	if err := c.dropSettings(keysOf(c.nodeSettings())); err != nil {
+		return err
+	}
+	if err := remove(c.Root + tokenFile); err != nil {
 		return err
 	}
 	c.StoreID = cmp.Or(lineage.Load(c.DataDir).Data, c.StoreID)

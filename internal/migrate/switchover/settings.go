@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"strings"
 	"syscall"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -20,8 +20,8 @@ import (
 func (p *Plan) settingSteps() (steps []Step) {
 	set := func(key, value, why string) {
 		if p.ConfigFile != "" && !p.HasSetting(key) {
-			text := "set " + key + ": " + value + " in " + p.ConfigFile + ": " + why
-			steps = append(steps, Step{text, func(context.Context) error { return p.addSetting(key, value) }})
+			text := "set " + key + ": " + value + " in " + generated.Path(p.ConfigFile) + ": " + why
+			steps = append(steps, Step{text, func(context.Context) error { return p.generate([][2]string{{key, value}}) }})
 		}
 	}
 	// On SQLite, k3s and k0s sync almost nothing and elect no leaders. With an external datastore they renew leases every 2 s.
@@ -34,17 +34,38 @@ func (p *Plan) settingSteps() (steps []Step) {
 	return steps
 }
 
-// addSetting adds a key to keelson's configuration file.
-func (p *Plan) addSetting(key, value string) error {
-	text, err := os.ReadFile(p.ConfigFile)
+// generate merges keys and values into the generated settings. They override the current configuration
+// file, and an empty value unsets its key.
+func (m *Machine) generate(settings [][2]string) error { return generated.Set(m.ConfigFile, settings) }
+
+// dropSettings takes out generated settings. Earlier releases wrote them into the configuration file.
+func (m *Machine) dropSettings(keys []string) error {
+	content, err := os.ReadFile(m.ConfigFile)
 	if err != nil {
 		return err
 	}
-	edited, err := withSetting(string(text), key, value)
-	if err != nil {
-		return fmt.Errorf("%s: %w", p.ConfigFile, err)
+	text := string(content)
+	for _, key := range keys {
+		if at(parse(text), key).IsZero() {
+			continue
+		}
+		if text, err = withoutSetting(text, key); err != nil {
+			return fmt.Errorf("%s: %w", m.ConfigFile, err)
+		}
 	}
-	return rewrite(p.ConfigFile, edited)
+	if text != string(content) { // a read-only file must not prevent the rollback
+		if err := rewrite(m.ConfigFile, text); err != nil {
+			return err
+		}
+	}
+	return generated.Remove(m.ConfigFile, keys...)
+}
+
+func keysOf(settings [][2]string) (keys []string) {
+	for _, setting := range settings {
+		keys = append(keys, setting[0])
+	}
+	return keys
 }
 
 // rewrite is write for an operator's file: it follows a link, and keeps the owner and the mode.
@@ -65,22 +86,6 @@ func rewrite(path, text string) error {
 		return err
 	}
 	return rename(next, path)
-}
-
-// withSetting returns a configuration with key set. It replaces a commented example, or else appends a
-// line. Only a file that allows neither, such as JSON, is reformatted.
-func withSetting(text, key, value string) (string, error) {
-	line := key + ": " + value
-	example := regexp.MustCompile(`(?m)^#`+key+`:[^\r\n]*`).ReplaceAllLiteralString(text, line)
-	for _, edited := range []string{text, example, strings.TrimRight(text, "\n") + "\n" + line + "\n"} {
-		var settings map[string]any // unlike a node, it refuses duplicate keys
-		if yaml.Unmarshal([]byte(edited), &settings) == nil && fmt.Sprint(settings[key]) == value {
-			return edited, nil
-		}
-	}
-	root := parse(text)
-	ensure(root, key, value)
-	return format(root)
 }
 
 // withoutSetting removes a key. It reformats the file only if deleting one line is not enough.

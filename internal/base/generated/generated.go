@@ -1,0 +1,153 @@
+// Package generated stores the settings that keelson's commands choose. They are in a file beside the
+// configuration file, so that the operator can replace that file from a template.
+//
+// The later change wins. A generated setting records the value that the configuration file had at the
+// time, and applies unless that file now has a different value.
+package generated
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+const header = "# Written by keelson's commands. Keep this file. To change a setting, give it a new value in %s.\n"
+
+// Setting is a value in the syntax of its flag.
+type Setting struct {
+	Value    string  `yaml:"value"`              // empty unsets the key
+	Replaces *string `yaml:"replaces,omitempty"` // nil if the configuration file had no value
+}
+
+// Settings are keyed by the flag's name.
+type Settings map[string]Setting
+
+// Path returns the file that belongs to configFile. It does not end in .yaml, which would name an instance of the service.
+func Path(configFile string) string { return configFile + ".generated" }
+
+// Read returns the settings that belong to configFile. There may be none.
+func Read(configFile string) (Settings, error) {
+	text, err := os.ReadFile(Path(configFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var stored Settings
+	if err := yaml.Unmarshal(text, &stored); err != nil {
+		return nil, fmt.Errorf("%s: %w", Path(configFile), err)
+	}
+	settings := Settings{}
+	maps.Copy(settings, stored)
+	return settings, nil
+}
+
+// InEffect returns the values that override a configuration file with this content.
+func (s Settings) InEffect(config []byte) map[string]string {
+	own, values := ownValues(config), map[string]string{}
+	for key, setting := range s {
+		now, isSet := own[key]
+		unchanged := setting.Replaces != nil && *setting.Replaces == now
+		if !isSet || unchanged {
+			values[key] = setting.Value
+		}
+	}
+	return values
+}
+
+// ownValues returns the top-level values of a configuration file. Reporting its mistakes is left to pkg/config.
+func ownValues(config []byte) map[string]string {
+	var document yaml.Node
+	if yaml.Unmarshal(config, &document) != nil || len(document.Content) == 0 {
+		return nil
+	}
+	values, pairs := map[string]string{}, document.Content[0].Content
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i+1].ShortTag() != "!!null" {
+			values[strings.TrimPrefix(pairs[i].Value, "experimental-")] = flagText(pairs[i+1])
+		}
+	}
+	return values
+}
+
+func flagText(node *yaml.Node) string {
+	if node.Kind == yaml.AliasNode {
+		node = node.Alias
+	}
+	var items []string
+	for _, item := range node.Content {
+		items = append(items, item.Value)
+	}
+	return node.Value + strings.Join(items, ",")
+}
+
+// Set durably adds keys and values, which override the current content of configFile.
+func Set(configFile string, values [][2]string) error {
+	config, err := os.ReadFile(configFile)
+	if err != nil {
+		return err
+	}
+	settings, err := Read(configFile)
+	if err != nil {
+		return err
+	}
+	own := ownValues(config)
+	for _, pair := range values {
+		setting := Setting{Value: pair[1]}
+		if now, isSet := own[pair[0]]; isSet {
+			setting.Replaces = &now
+		}
+		settings[pair[0]] = setting
+	}
+	return settings.save(configFile)
+}
+
+// Remove durably forgets keys, so that configFile alone decides about them.
+func Remove(configFile string, keys ...string) error {
+	settings, err := Read(configFile)
+	if err != nil {
+		return err
+	}
+	before := len(settings)
+	for _, key := range keys {
+		delete(settings, key)
+	}
+	if len(settings) == before {
+		return nil
+	}
+	return settings.save(configFile)
+}
+
+func (s Settings) save(configFile string) error {
+	path := Path(configFile)
+	if len(s) == 0 {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return durable.Sync(filepath.Dir(path))
+	}
+	text, err := yaml.Marshal(s)
+	if err != nil {
+		return err
+	}
+	next := path + ".new"
+	if err := durable.Write(next, append(fmt.Appendf(nil, header, filepath.Base(configFile)), text...)); err != nil {
+		return err
+	}
+	if err := os.Chmod(next, 0o644); err != nil { // for the service's user; secrets have their own files
+		return err
+	}
+	if err := durable.Sync(next); err != nil {
+		return err
+	}
+	if err := os.Rename(next, path); err != nil {
+		return err
+	}
+	return durable.Sync(filepath.Dir(path))
+}
