@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -79,11 +80,15 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
 		Warn("this node is now the only member of its cluster", runbook.Forced)
+	var raise []*raftpb.Entry // in the new log, so that no crash leaves the node alone at its old revision
+	if len(left) > 0 && opt.ForcedBump > 0 {
+		raise = append(raise, &raftpb.Entry{Index: new(last + 1), Term: &term, Data: eventlog.AppendBatch(nil, jump(head, opt.ForcedBump))})
+	}
 	s.fenceWitness(ctx, opt)
 	err = renewWAL(s.disk.dir, id, s.state, snapshotMeta{
 		Index: last, Term: term, Members: alone, Head: head,
 		Conf: raftpb.EnsureConfState(&raftpb.ConfState{Voters: []uint64{id.Node}}),
-	})
+	}, raise...)
 	if err != nil {
 		return err
 	}
@@ -98,6 +103,20 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 	}
 	// No member is left that it could conflict with.
 	return errors.Join(os.RemoveAll(filepath.Join(s.disk.dir, layout.Retired)), durable.Sync(s.disk.dir))
+}
+
+// jump returns the batch that raises the revision and compacts, as store.Raise does.
+func jump(head eventlog.Head, by int64) *eventlog.Batch {
+	raised, key, now := max(head.Revision, 1)+by, []byte(bump.Key), time.Now().Unix()
+	records := []eventlog.Record{
+		{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: raised}, Key: key, Time: now, CreateRevision: raised, Version: 1},
+		{Kind: eventlog.KindDelete, Revision: eventlog.Revision{Main: raised + 1}, Key: key, Time: now},
+		{Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: raised + 1}},
+	}
+	for i := range records {
+		records[i].Seq, records[i].Position = head.Seq+1+int64(i), head.Position+1
+	}
+	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position, Records: records}
 }
 
 // fenceTimeout limits how long forcing waits for the witness.

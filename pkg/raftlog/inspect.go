@@ -41,6 +41,7 @@ type Inspection struct {
 	// HasOrigin says that the node can tell its cluster from another with the same IDs, or
 	// will once it has applied its log.
 	HasOrigin bool
+	DataID    uint64 // see Log.DataID; 0 unless it is certain
 
 	// Retired says why the node has stopped for good; nil if it has not.
 	Retired error
@@ -132,6 +133,9 @@ func Inspect(dir string) (_ *Inspection, err error) {
 	}
 	in.HasOrigin, in.Retired = readOrigin(d.dir) != "" || mark.GetIndex() == firstIndex, checkRetired(dir)
 	in.readForced(d.dir)
+	if data, certain := dataID(id.Cluster, readOrigin(d.dir)); certain {
+		in.DataID = data
+	}
 	_, in.Incarnation = needsIncarnation(d.dir, id.Node)
 	w, err := wal.OpenForRead(zap.NewNop(), d.walDir(), mark)
 	if err != nil {

@@ -60,7 +60,10 @@ func tagRequest(random uint64) uint64 {
 // DataID identifies the cluster's history. It is the ID of the cluster if an older version
 // founded it. If the origin is unknown, it is that ID too, and certain is false.
 func (l *Log) DataID(cluster uint64) (id uint64, certain bool) {
-	origin := localNode{l}.Origin()
+	return dataID(cluster, localNode{l}.Origin())
+}
+
+func dataID(cluster uint64, origin string) (id uint64, certain bool) {
 	if request, err := strconv.ParseUint(founding(origin), 16, 64); err != nil || request>>requestTagShift != requestTag {
 		return cluster, origin != ""
 	}

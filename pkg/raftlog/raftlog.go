@@ -85,6 +85,9 @@ type Options struct {
 	// SnapshotCount is the largest number of entries between two marks.
 	SnapshotCount uint64
 
+	// ForcedBump is how far ForceNewCluster raises the revision if it leaves other members behind.
+	ForcedBump int64
+
 	// Space watches the disk that Dir is on; nil: nobody does.
 	Space *space.Watch
 

@@ -509,12 +509,12 @@ func checkDatabase(dir string, position eventlog.Position) error {
 
 // renewWAL makes a WAL that begins after a snapshot the node's, with the term
 // and the vote of the one before.
-func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapshotMeta) error {
+func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapshotMeta, committed ...*raftpb.Entry) error {
 	metadata, err := json.Marshal(id)
 	if err != nil {
 		return err
 	}
-	renewed := &raftpb.HardState{Term: new(state.GetTerm()), Vote: new(state.GetVote()), Commit: &meta.Index}
+	renewed := &raftpb.HardState{Term: new(state.GetTerm()), Vote: new(state.GetVote()), Commit: new(meta.Index + uint64(len(committed)))}
 	if meta.Term > state.GetTerm() {
 		renewed.Term, renewed.Vote = &meta.Term, new(uint64(0))
 	}
@@ -525,7 +525,7 @@ func renewWAL(raftDir string, id Identity, state *raftpb.HardState, meta snapsho
 	if err := mark.write(raftDir, meta.Index); err != nil {
 		return err
 	}
-	return replaceWAL(raftDir, metadata, &walpb.Snapshot{Index: &meta.Index, Term: &meta.Term, ConfState: meta.Conf}, renewed, nil)
+	return replaceWAL(raftDir, metadata, &walpb.Snapshot{Index: &meta.Index, Term: &meta.Term, ConfState: meta.Conf}, renewed, committed)
 }
 
 // replaceWAL replaces a closed WAL with one that begins at mark. After eventlog.ErrFailed, only finishWAL

@@ -8,13 +8,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
-
-// gapKey is put and deleted by Raise. Running servers of every release follow a put to its revision,
-// whereas a compaction mark raises the revision only when the log is loaded.
-const gapKey = rolemark.Reserved + "gap"
 
 // Raise adds jump to the higher of the current revision and lost, a revision that clients have seen on other
 // data. It also compacts, so that they list again. It does nothing if the data was already raised above lost.
@@ -29,16 +24,16 @@ func (s *Store) Raise(ctx context.Context, lost, jump int64) error {
 		if ev.main, err = bump.Add(max(lost, ev.state.revision), jump); err != nil {
 			return err
 		}
-		ev.applyPut(&pb.PutRequest{Key: []byte(gapKey)})
+		ev.applyPut(&pb.PutRequest{Key: []byte(bump.Key)})
 		ev.begin()
-		ev.applyDelete(&pb.DeleteRangeRequest{Key: []byte(gapKey)})
+		ev.applyDelete(&pb.DeleteRangeRequest{Key: []byte(bump.Key)})
 		return ev.compact(ev.state.revision)
 	})
 }
 
 // endsGap reports whether r is the first record of a Raise from the revision reached.
 func endsGap(r *eventlog.Record, reached int64) bool {
-	return r.Revision.Main > reached+1 && string(r.Key) == gapKey
+	return r.Revision.Main > reached+1 && string(r.Key) == bump.Key
 }
 
 // gapsIn returns the gaps that Raise has left among the records that follow a state.

@@ -5,6 +5,7 @@
 //	cause                                            bump
 //	a shared database has lost acknowledged writes   Failover
 //	a power cut has lost lazy writes                 Lazy
+//	a cluster continues from one node                Survivor
 //	a repair                                         Restore
 //	a backup is ahead of its data                    ForAge
 //	a restore of the continuous backup               ForAge, rounded up by ForCluster on several nodes
@@ -24,7 +25,12 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
 )
+
+// Key is put and deleted to raise the revision of a log that is in use. Running servers of every release follow
+// a put to its revision, whereas a compaction mark raises the revision only when the log is loaded.
+const Key = rolemark.Reserved + "gap"
 
 const (
 	// Failover exceeds the revisions that other instances can have acknowledged without this one's knowledge.
@@ -33,6 +39,9 @@ const (
 	// Lazy exceeds the number of writes that can be unsynced: 8 MiB of records with more than 8 bytes
 	// each. A larger one would soon outrun Restore. It is not a round decimal number, unlike the others.
 	Lazy = 1 << 20
+
+	// Survivor exceeds the writes that a member can have missed: two months at 50 a second.
+	Survivor = 256 * Lazy
 
 	// Restore exceeds the number of revisions that a server can have lost.
 	Restore = 1_000_000_000
