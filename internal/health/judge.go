@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -126,7 +127,8 @@ func (r *Report) judgeCluster() {
 	case r.Serving() || voters == 0:
 	case answering+unknown < majority:
 		r.add("no-majority", nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
-			`Start the nodes that are down, with their own data, and check the network between them. Only if they are lost for good, see "When the majority is lost for good" in docs/cluster-recovery.md, or stop all nodes and run keelson restore. `+
+			"Start the nodes that are down, with their own data, and check the network between them. "+
+				`Only if they are lost for good, run keelson join --recover: see "When the majority is lost for good" in docs/cluster-recovery.md. `+
 				"If you have just restored another node, stop this one and run the command that the restore printed.")
 	default:
 		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
@@ -150,12 +152,14 @@ func (r *Report) judgeFormation() {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {
 		n := &r.Nodes[i]
 		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
-			"Start the missing nodes, or see their logs. A node that was removed, also by --force-new-cluster, needs an empty data directory: move its old one aside. If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
+			"Start the missing nodes, or add them with keelson join. "+
+				"Without that command, a node that was removed needs an empty data directory: move its old one aside. "+
+				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 	voters := r.count((*Node).Votes)
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
 		r.warn("cluster-size", nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
-			"Raise it, or nodes that lose their disks can start a second cluster.")
+			"Raise it, as keelson join does on that node, or nodes that lose their disks can start a second cluster.")
 	}
 }
 
@@ -196,7 +200,7 @@ func (r *Report) judgeState(n *Node) {
 	case r.moved(n):
 		urls := strings.Join(n.MovedTo, ",")
 		r.add("moved", n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
-			fmt.Sprintf("Restore its old address, or run this on a node that is serving: etcdctl member update %s --peer-urls=%s", n.ID, shellquote.Word(urls)))
+			runbook.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
 	case n.Role == Learner:
 		r.add("learner", n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
 	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it
@@ -264,7 +268,9 @@ func (r *Report) judgeDown(n *Node) {
 		if word == "" || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
 			word = n.ID
 		}
-		if len(n.PeerURLs) > 0 {
+		if r.count(func(o *Node) bool { return len(o.TokenIDs) > 0 }) > 0 {
+			next += " If it has a new address, or was reinstalled, run keelson join there, with the address of a member."
+		} else if len(n.PeerURLs) > 0 {
 			next += fmt.Sprintf(" If its peer URL %s is wrong, run: etcdctl member update %s --peer-urls=URL.", strings.Join(n.PeerURLs, ","), n.ID)
 		}
 		next += " If it is gone for good, run: keelson member remove " + shellquote.Word(word)
@@ -445,6 +451,7 @@ func (r *Report) addNotes() {
 	versions, names := make(map[string]bool), make(map[string]int)
 	for _, n := range r.Nodes {
 		versions[n.Version] = true
+		r.Notes = append(r.Notes, n.Departures...)
 		if names[n.Name]++; names[n.Name] == 2 && n.Name != "" && r.Datastore == Cluster {
 			r.Notes = append(r.Notes, fmt.Sprintf("Several members are named %s. Remove one that was replaced, or restart one with another --name.", n.Name))
 		}

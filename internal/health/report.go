@@ -148,6 +148,7 @@ type Node struct {
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
 
 	Unreachable  []string `json:"unreachable,omitempty"`   // IDs of the members that it fails to connect to
+	Departures   []string `json:"departures,omitempty"`    // the leader's notes on members whose Nodes were deleted
 	MovedTo      []string `json:"moved_to,omitempty"`      // its own peer URLs, if it was not found at PeerURLs
 	NamesWitness *bool    `json:"names_witness,omitempty"` // whether its --witness has a location; nil if unknown
 

@@ -97,6 +97,7 @@ type Reporter struct {
 	WALDisk    func() *Disk    // nil without --wal-dir
 	Formation  func() (size int, rival string)
 	History    func() uint64
+	Departures func() []string
 	MovedTo    func() []string
 	peersHad   atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
 
@@ -157,6 +158,7 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	if p.Formation != nil {
 		self.ClusterSize, self.Rival = p.Formation()
 		self.History, self.MovedTo = p.History(), p.MovedTo()
+		self.Departures = p.Departures()
 	}
 	self.TimeRead(reading, p.fence)
 	if p.Roster != nil && self.Serving { // before the metrics, which it updates

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -13,10 +14,25 @@ import (
 
 // serveJoin is a member's side of --join.
 func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
-	describe := func(context.Context, profile) (profile, error) { return n.profile(), nil }
 	promote := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.PromoteMember(ctx, p.ID) }
-	raftpeer.Serve(s, joinService,
-		raftpeer.Method(methodDescribe, describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, promote))
+	methods := []grpc.MethodDesc{
+		raftpeer.Method(methodDescribe, n.describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, promote),
+	}
+	if n.set.TokenFile != "" { // for a Visitor
+		remove := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.RemoveMember(ctx, p.ID) }
+		settings := func(context.Context, profile) (profile, error) { return profile{Settings: n.set.Shared}, nil }
+		methods = append(methods, raftpeer.Method(methodRemove, remove), raftpeer.Method(methodSettings, settings))
+	}
+	raftpeer.Serve(s, joinService, methods...)
+}
+
+func (n *Node) describe(_ context.Context, caller profile) (profile, error) {
+	own := n.profile()
+	listed, isMember := (raftlog.Members{Members: own.Members}).Member(caller.ID)
+	if isMember && !own.otherCluster(caller) && !overlap(listed.PeerURLs, caller.claimed()) {
+		n.routes.hint(caller.claimed())
+	}
+	return own, nil
 }
 
 func (n *Node) profile() profile {
@@ -25,7 +41,10 @@ func (n *Node) profile() profile {
 	if self, ok := log.Members().Member(n.id.Node); ok {
 		p.PeerURLs = self.PeerURLs
 	}
-	p.History = n.History()
+	p.Process, p.History = n.process, n.History()
+	p.Ready, p.Size = n.WaitsFor() == "", n.set.ClusterSize
+	detours := n.routes.current()
+	p.MovedTo, p.Callers = detours[p.ID], detours.addresses()
 	return p
 }
 
@@ -84,6 +103,9 @@ func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
 			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x", m.PeerURLs, m.ID)
 		}
 	}
+	if len(former) == 0 {
+		return n.checkDeadVoters(ctx)
+	}
 	for _, m := range former {
 		if err := n.removeMember(ctx, m.ID); err != nil {
 			return fmt.Errorf("removing the former member %x: %w", m.ID, err)
@@ -91,4 +113,22 @@ func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
 		n.log.WithField("peer-urls", m.PeerURLs).Warnf("member %x has come back without its data: replacing it", m.ID)
 	}
 	return nil
+}
+
+// checkDeadVoters lets a newcomer wait while voters that are down would pile up. It asks them,
+// because the connection to a machine that was switched off lasts for a while.
+func (n *Node) checkDeadVoters(ctx context.Context) error {
+	voters := n.voters()
+	if n.set.AnyReconfig || !clusterspec.PilesUp(len(voters), len(voters)) {
+		return nil
+	}
+	others := without(voters, n.id.Node)
+	seen := n.sight(ctx, memberAddresses(others), profile{})
+	// An empty node at a member's address is about to replace it.
+	down := slices.DeleteFunc(others, func(m raftlog.Member) bool { return seen.has(m.ID, m.PeerURLs) || seen.has(0, m.PeerURLs) })
+	if !clusterspec.PilesUp(len(voters), len(down)) {
+		return nil
+	}
+	return fmt.Errorf("%s is down, and still has a vote: start it, or if it is gone for good, run keelson member remove %x on a member",
+		down[0].Name, down[0].ID)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -59,6 +60,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running: stop those that do not exit as removed. They may have writes that this node lacks, so keep their data directories")
 	}
+	opt.ForcedBump = bump.Survivor
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
 	}
@@ -68,12 +70,22 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 
 // newerSurvivor returns the advice to force another node if one that answers has a newer log, or "".
 func (n *Node) newerSurvivor(ctx context.Context, found probes) (string, error) {
+	newer, err := n.newerLogs(ctx, found)
+	if len(newer) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("running nodes have a newer Raft log than this one, and forcing it could lose acknowledged writes: %s. "+
+		`Remove the flag here, and choose the node as in "When the majority is lost for good" in docs/cluster-recovery.md`,
+		newer.names(probeAnswers)), nil
+}
+
+func (n *Node) newerLogs(ctx context.Context, found probes) (probes, error) {
 	if found.names(probeAnswers) == "" {
-		return "", nil
+		return nil, nil
 	}
 	own, err := raftlog.Inspect(n.dir)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -83,17 +95,13 @@ func (n *Node) newerSurvivor(ctx context.Context, found probes) (string, error) 
 			return err == nil && info.End.After(raftpeer.LogEnd{Term: own.LastTerm, Index: own.Last})
 		})
 	})
-	if len(newer) == 0 {
-		return "", nil
-	}
-	return fmt.Sprintf(`running nodes have a newer Raft log than this one, and forcing it could lose acknowledged writes: %s. Remove the flag here, and choose the node as in "When the majority is lost for good" in docs/cluster-recovery.md`,
-		newer.names(probeAnswers)), nil
+	return newer, nil
 }
 
 // warnOfOldPeerURLs warns if the settings name none of the peer URLs that forcing has kept.
 func (n *Node) warnOfOldPeerURLs(members raftlog.Members) {
 	m, ok := members.Member(n.id.Node)
-	if !ok || n.isSelf(m) {
+	if !ok || n.isSelf(m) || n.set.automatic { // relocate corrects the list
 		return
 	}
 	n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, new nodes cannot reach it. Before you add one, run this with the URLs at which they reach it: etcdctl member update %[3]x --peer-urls=%[2]s",

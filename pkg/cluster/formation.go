@@ -19,6 +19,7 @@ type formation struct {
 	targets []string // the addresses at which a survey begins
 	size    int      // --cluster-size; 0 if the node must not found a cluster
 
+	restored      bool  // the operator has chosen this node's data for the cluster
 	witnessUnread bool  // there is a witness, which has not been checked just before this survey
 	backupUnread  bool  // there is a backup location, which has not been read lately
 	backupErr     error // why this node cannot restore from it
@@ -54,6 +55,11 @@ func (f formation) decide(s *survey) (plan, error) {
 	case f.self.Founding: // it surveys only because a cluster has called it
 		const why = "a cluster counts this node as a member, but does not answer: to create a new cluster here, stop the old nodes"
 		return plan{}, errors.Join(errors.New(why), s.err())
+	case f.restored:
+		if err := cmp.Or(s.founder(), s.severalWithData(f.self)); err != nil {
+			return plan{}, err
+		}
+		return plan{step: stepFound}, nil // a silent address may belong to a machine that was removed long ago
 	case f.backupUnread && s.needsBackups(f.size):
 		return plan{step: stepReadBackup}, nil
 	case f.size > 0 && f.witnessUnread && s.allEmpty(f.size):
@@ -137,7 +143,8 @@ func (f formation) mayFound(s *survey) error {
 		}
 	}
 	if len(s.failures) > 0 {
-		return fmt.Errorf("a new cluster needs an answer from every node, since a silent one may have the data: %w", s.err())
+		return fmt.Errorf("a new cluster needs an answer from every node, since a silent one may have the data: %w. "+
+			"If it is gone for good, and no node has data, run keelson restore on one node", s.err())
 	}
 	var withData []profile
 	for i, p := range s.waiting {
@@ -151,8 +158,8 @@ func (f formation) mayFound(s *survey) error {
 	if len(s.waiting) < f.size {
 		return fmt.Errorf("a new cluster needs all %d nodes of --cluster-size, and only %v answered", f.size, s.waiting)
 	}
-	if len(withData) > 1 {
-		return fmt.Errorf("the nodes %v each have data, and a cluster can start from only one: move the data directories of the others aside", withData)
+	if err := s.severalWithData(f.self); err != nil {
+		return err
 	}
 	best := slices.MaxFunc(s.waiting, byBackup) // of equals, the first
 	first := best
@@ -174,6 +181,17 @@ func (f formation) mayFound(s *survey) error {
 		return fmt.Errorf("this node has no backup, but %s may have one: upgrade all nodes, or run keelson restore there", best)
 	}
 	return f.backupErr
+}
+
+func (s *survey) severalWithData(self profile) error {
+	all := slices.Clone(s.waiting)
+	if !slices.ContainsFunc(all, func(p profile) bool { return p.Process == self.Process }) {
+		all = append(all, self)
+	}
+	if all = slices.DeleteFunc(all, func(p profile) bool { return !p.HasData }); len(all) < 2 {
+		return nil
+	}
+	return fmt.Errorf("the nodes %v each have data, and a cluster can start from only one: move the data directories of the others aside", all)
 }
 
 func byBackup(a, b profile) int {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -27,6 +28,7 @@ func (c *settings) mayFound() bool {
 // resolveJoin checks --join and --cluster-size. With those or --token-file, it also chooses the
 // defaults of the advertised URLs and of the name, which it returns.
 func (c *settings) resolveJoin(name string) (string, error) {
+	c.findOwnURL()
 	join, err := listen.ParseURLs(c.Join)
 	listed, hasURL := c.InitialCluster != "" || c.DiscoverySRV != "", len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0
 	switch {
@@ -39,7 +41,8 @@ func (c *settings) resolveJoin(name string) (string, error) {
 	case len(join) > 0 && listed:
 		return "", errors.New("--join replaces --initial-cluster and --discovery-srv: remove one of them")
 	case len(join) > 0 && !hasURL:
-		return "", errors.New("--join needs --listen-peer-urls, at which the other nodes reach this one, such as https://10.0.0.2:2380")
+		return "", errors.New("--join needs --listen-peer-urls, at which the other nodes reach this one, such as https://10.0.0.2:2380. " +
+			"If the machines have new addresses, run keelson join with those")
 	case listed || !hasURL || len(join) == 0 && c.TokenFile == "":
 		return name, nil
 	}
@@ -62,6 +65,17 @@ func (c *settings) resolveJoin(name string) (string, error) {
 		return name, nil
 	}
 	return name, err
+}
+
+// findOwnURL lets all nodes with a token have the same settings.
+func (c *settings) findOwnURL() {
+	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
+		return
+	}
+	all, _ := net.InterfaceAddrs() // resolveJoin reports a missing address
+	if own := clusterspec.OwnURL(all, c.Join); own != "" {
+		c.ListenPeerURLs, c.forAnyNode = []string{own}, true
+	}
 }
 
 // advertiseListeners advertises the listeners, with a host that other machines can use in place

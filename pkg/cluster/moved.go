@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -24,12 +26,15 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
 	member := addresses(m.PeerURLs)
 	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) {
-		return nil // there is nothing to compare, or nobody to mislead
-	}
-	if overlap(addresses(n.self.PeerURLs), member) {
+		n.takeSeat() // there is nothing to compare, or nobody to mislead
 		return nil
 	}
-	if err := n.checkOthersURL(members); err != nil {
+	if overlap(addresses(n.self.PeerURLs), member) {
+		n.takeSeat()
+		return nil
+	}
+	renumbered := n.set.automatic && seat.IsHere(n.dir)
+	if err := n.checkOthersURL(members); err != nil && !renumbered {
 		return err
 	}
 	self := profile{Cluster: n.id.Cluster}
@@ -45,12 +50,39 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	case err == nil && there.ID == m.ID && !there.otherCluster(self):
 		return fmt.Errorf("%w: %s is a copy of the data directory of node %x, which is running at %s. To add a node, move the copy aside, and start this node with --join and an empty data directory",
 			driver.ErrConfig, n.dir, m.ID, listed)
+	case renumbered:
+		n.takeSeat()
+		n.log.WithField("listed", listed).Info("this node has new peer URLs: looking for the other members")
 	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return accepts(ctx, address) }):
 		n.movedFrom.Store(&m.PeerURLs)
-		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, the other nodes cannot reach it. Restore its old address, or run this on a node that is serving: etcdctl member update %[3]x --peer-urls=%[2]s",
-			listed, strings.Join(n.self.PeerURLs, ","), m.ID)
+		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s, so the other nodes cannot reach it. %s",
+			listed, strings.Join(n.self.PeerURLs, ","), runbook.Moved(fmt.Sprintf("%x", m.ID), n.self.PeerURLs, n.set.TokenFile != ""))
 	}
 	return nil
+}
+
+func (n *Node) takeSeat() {
+	n.seated.Store(n.set.automatic)
+	n.routes.mu.Lock()
+	defer n.routes.mu.Unlock()
+	n.recordSeat()
+}
+
+// recordSeat is called with n.routes.mu held.
+func (n *Node) recordSeat() {
+	if !n.seated.Load() {
+		return
+	}
+	var urls []string
+	for _, m := range without(n.routes.members.Members, n.id.Node) {
+		urls = append(urls, m.PeerURLs...)
+	}
+	if urls == nil { // after a restore, the former members are still to join
+		urls = seat.Load(n.dir).PeerURLs
+	}
+	if err := seat.Take(n.dir, urls); err != nil {
+		n.log.WithError(err).Warn("cannot record the members' addresses; trying again at the next start")
+	}
 }
 
 // checkOthersURL refuses a moved node that has taken another member's address in a cluster with a
@@ -70,6 +102,9 @@ func (n *Node) checkOthersURL(members raftlog.Members) error {
 // others at which the node was not found. It is for keelson status.
 func (n *Node) MovedTo() []string {
 	m, _ := n.newest().Members().Member(n.id.Node)
+	if urls := n.routes.current()[m.ID]; urls != nil && !n.isSelf(m) {
+		return urls
+	}
 	if from := n.movedFrom.Load(); from == nil || !slices.Equal(*from, m.PeerURLs) {
 		return nil
 	}

@@ -14,7 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -125,14 +127,14 @@ func (c *newcomer) claim(s *survey) error {
 // findCluster sets the IDs of a new node that manages its own membership. The listeners are open.
 func (n *Node) findCluster(ctx context.Context) error {
 	hasData, err := n.hasData(ctx)
-	first := len(n.set.Join) == 0
+	first, restored := len(n.set.Join) == 0, hasData && lineage.Load(n.dir).IsPrepared()
 	switch {
 	case err != nil:
 		return err
 	case hasData && first:
 		n.deriveIDs()
 		return nil
-	case hasData && !n.set.mayFound():
+	case hasData && !restored && !n.set.mayFound():
 		return errOwnData(n.dir)
 	}
 	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first, Backup: backupNone}}
@@ -140,7 +142,8 @@ func (n *Node) findCluster(ctx context.Context) error {
 		c.self.Backup = backupUnknown
 	}
 	defer n.serveNewcomer(c)()
-	f := formation{self: c.self, dir: n.dir, targets: addresses(n.set.Join), restores: n.cfg.Restore != nil}
+	f := formation{self: c.self, dir: n.dir, restored: restored, restores: n.cfg.Restore != nil && !n.set.forAnyNode}
+	f.targets = addresses(n.set.Join)
 	if n.set.mayFound() { // this node counts, and the others must be able to reach it
 		f.size, f.targets = n.set.ClusterSize, append(f.targets, addresses(n.self.PeerURLs)...)
 	}
@@ -161,7 +164,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 // form is one attempt of findCluster: it observes, decides and acts.
 func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.Time) error {
 	f.self = c.update(f.self)
-	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers()), f.self)
+	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers(), addresses(seat.Load(n.dir).PeerURLs)), f.self)
 	f.overdue, f.walDir = time.Since(began) > listen.Patience, raftlog.CheckWALDir(n.dir, n.set.WALDir)
 	next, err := f.decide(s)
 	switch next.step {

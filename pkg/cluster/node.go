@@ -67,6 +67,11 @@ type Node struct {
 	opened bool // the log was opened before
 	gate   gate
 
+	process    string // random
+	routes     routes
+	seated     atomic.Bool // the data directory is not a copy; see package seat
+	departures atomic.Pointer[[]string]
+
 	neighbors neighbors
 	notes     dutyNotes
 
@@ -155,20 +160,11 @@ func (n *Node) connect(ms raftlog.Members) {
 	if err != nil {
 		n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")
 	}
-	if self, ok := ms.Member(n.id.Node); ok {
-		n.peers.Advertise(addresses(self.PeerURLs)...)
-	}
-	for _, m := range without(ms.Members, n.id.Node) {
-		for _, url := range m.PeerURLs {
-			n.neighbors.announce(url)
-		}
-		if err := n.peers.Set(m.ID, addresses(m.PeerURLs)...); err != nil {
-			n.log.WithError(err).Error("a node has a peer URL that cannot be used")
-		}
-	}
-	for _, id := range ms.Removed {
-		n.peers.Remove(id)
-	}
+	n.routes.mu.Lock()
+	defer n.routes.mu.Unlock()
+	n.routes.members = ms
+	n.route()
+	n.recordSeat()
 }
 
 // Run implements driver.Backend.
@@ -213,6 +209,10 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
 	if n.backfill != nil {
 		n.running.Go(func() { n.backfill.Run(ctx) })
+	}
+	if n.set.automatic {
+		n.running.Go(func() { n.relocate(ctx) })
+		n.running.Go(func() { n.followDepartures(ctx) })
 	}
 	if len(n.set.Join) > 0 {
 		n.running.Go(func() { failed(n.watchRivals(ctx)) })

@@ -29,7 +29,7 @@ const (
 	// Headers of Raft's streams. A cluster has an origin once it has committed something.
 	headerCluster, headerOrigin = "keelson-cluster", "keelson-origin"
 
-	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster-recovery.md`
+	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -161,7 +161,8 @@ const (
 // reports it.
 func (n *Node) watchRivals(ctx context.Context) error {
 	for {
-		own, found := n.profile(), n.survey(ctx, addresses(n.set.Join), profile{}).members
+		own := n.profile()
+		found := n.survey(ctx, addresses(n.set.Join), profile{PeerURLs: own.PeerURLs}).members // so an empty node learns of this one
 		pause := rivalPause
 		isRival := func(p profile) bool { return own.otherCluster(p) || !n.alwaysAlone() && own.splitFrom(p) }
 		switch at := slices.IndexFunc(found, isRival); {

@@ -30,8 +30,9 @@ type settings struct {
 	secure   bool
 	makes    bool // the node makes its certificate
 
-	automatic bool // the node manages its own membership: it has --join, or a token and no list of nodes
-	hostNamed bool // the name is the host's, by default
+	automatic  bool // the node manages its own membership: it has --join, or a token and no list of nodes
+	forAnyNode bool // the settings name no address of this machine, so a copy of them is meant to add a node
+	hostNamed  bool // the name is the host's, by default
 }
 
 // resolve returns the settings of the node in dir, or nil if that is none.

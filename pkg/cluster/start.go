@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -57,6 +58,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(),
+		process: rand.Text(), routes: routes{hinted: make(chan struct{}, 1)},
 	}
 	n.waitsFor.Store(new(waitsForLeader))
 	if err := n.checkClaimed(); err != nil {

@@ -27,17 +27,19 @@ const (
 	methodDescribe = "Describe" // every node, also one that has no cluster yet
 	methodAdd      = "Add"      // the leader
 	methodPromote  = "Promote"  // the leader
+	methodRemove   = "Remove"   // the leader
+	methodSettings = "Settings" // every member
 )
 
 // profile is what a node says about itself, both as request and as response.
 type profile struct {
-	Process  string   `json:"process,omitempty"` // random; only of a node without a cluster
+	Process  string   `json:"process,omitempty"` // random
 	PeerURLs []string `json:"peerURLs,omitempty"`
+	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called a newcomer, or of a member's detours
 
 	// Of a node without a cluster.
-	HasData  bool     `json:"hasData,omitempty"`
-	Founding bool     `json:"founding,omitempty"`
-	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called it
+	HasData  bool `json:"hasData,omitempty"`
+	Founding bool `json:"founding,omitempty"`
 
 	Backup     backupState `json:"backup,omitempty"`
 	BackupTime int64       `json:"backupTime,omitempty"` // of backupFound, in Unix milliseconds
@@ -48,7 +50,22 @@ type profile struct {
 	ID      uint64           `json:"id,omitempty"`
 	Leader  uint64           `json:"leader,omitempty"`
 	Members []raftlog.Member `json:"members,omitempty"`
+	MovedTo []string         `json:"movedTo,omitempty"` // see relocate.go
+	Ready   bool             `json:"ready,omitempty"`
+	Size    int              `json:"size,omitempty"` // --cluster-size
+
+	Settings map[string]string `json:"settings,omitempty"` // only in the answer of methodSettings
 }
+
+// claimed returns the URLs at which a member says that it is.
+func (p profile) claimed() []string {
+	if len(p.MovedTo) > 0 {
+		return p.MovedTo
+	}
+	return p.PeerURLs
+}
+
+func (p profile) serves() bool { return p.Ready && p.Leader != 0 }
 
 func (p profile) String() string { return strings.Join(p.PeerURLs, ",") }
 

@@ -197,6 +197,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	if err := c.applyPreset(fs); err != nil {
 		return err
 	}
+	c.share(fs)
 	return c.ignoreNestedWALDir()
 }
 

@@ -30,6 +30,7 @@ type (
 		Formation() (size int, rival string)
 		History() uint64
 		MovedTo() []string
+		Departures() []string
 		ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
 	}
 )
@@ -66,7 +67,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
 			p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
-			p.MovedTo = n.MovedTo
+			p.MovedTo, p.Departures = n.MovedTo, n.Departures
 			p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		}
 		if certs := s.peerCerts(); certs != nil {

@@ -3,7 +3,7 @@
 //
 // The restore command reads its source twice: to verify it, and to write it once the user has agreed and the
 // old data is copied. A node that joins its cluster by URL gets a single server's data, and founds a cluster
-// only when all other nodes are empty.
+// unless another node answers with data.
 package restore
 
 import (

@@ -181,7 +181,9 @@ func (r *recovery) checkStopped(ctx context.Context) error {
 		return fmt.Errorf("--to: %s already has data: name a new directory", r.to)
 	case errors.Is(err, datalog.ErrInUse):
 		err = fmt.Errorf("%s: nothing was changed: %w\nStop kube-apiserver and keelson%s on every machine, and try again", r.to, err, r.how("stop"))
-		if r.reset {
+		if r.reset && len(r.DataFlags.Config.Server.Cluster.Join) > 0 {
+			return advice.Hint(err, ", but only to empty the whole cluster. To reinstall Kubernetes on this machine alone, run keelson join")
+		} else if r.reset {
 			return err
 		}
 		return advice.Hint(err, ". To rehearse instead, add --dry-run or --to=DIRECTORY")

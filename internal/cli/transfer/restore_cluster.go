@@ -22,7 +22,7 @@ import (
 )
 
 // parseCluster refuses settings with which the node could not start afterwards. A node with --join
-// gets a single server's data, from which it founds the cluster once all others are empty.
+// gets a single server's data, from which it founds the cluster.
 func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 	members, err := c.Members()
 	switch {
@@ -30,13 +30,11 @@ func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 		return config.Usagef("%s", err)
 	case r.rejoin && (len(c.Join) == 0 || r.to.Directory() == ""):
 		return config.Usagef("--rejoin needs --join in this node's settings, or the empty node would start a second cluster: set it to the peer URLs of all nodes")
-	case r.rejoin, r.DryRun:
+	case r.rejoin:
 	case len(members) > 1:
 		r.Config.Cluster = c
 	case c.DiscoverySRV != "":
 		return config.Usagef("a restore cannot use --discovery-srv: add --initial-cluster with the names and peer URLs of all nodes")
-	case len(c.Join) > 0 && (c.ClusterSize == 0 || c.InitialClusterState != driver.ClusterStateNew):
-		return config.Usagef("this node's settings only let it join a cluster: restore on the node that created the cluster, or set --cluster-size, without --initial-cluster-state")
 	case c.InitialClusterToken != driver.DefaultClusterToken:
 		r.Config.Cluster.InitialClusterToken = c.InitialClusterToken
 	}

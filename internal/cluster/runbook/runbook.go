@@ -8,6 +8,7 @@ package runbook
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
@@ -43,7 +44,7 @@ const (
 	LostDatabase Hint = ": put the database back. If it is lost, " + unlessLast + "restore a backup"
 	LostRaft     Hint = ": put the directory raft back. If that is lost, " + unlessLast + "rescue its database"
 	LostOnlyRaft Hint = ": put the directory raft back. If that is lost, keep this data directory, " +
-		`and follow "Rescue the only node" in docs/cluster-recovery.md`
+		`and follow "Rescue the only node" in docs/cluster.md`
 	TruncatedWAL    Hint = ". If this node does not catch up, see " + damagedNode
 	DamagedSnapshot Hint = ": see " + damagedNode
 )
@@ -63,12 +64,21 @@ const (
 
 // The consequences of forcing a new cluster.
 const (
-	Forced Hint = "; never start the other nodes again with their data. Writes that only they had are lost, and their revisions " +
-		"will be used again: restart kube-apiserver and all other clients, or their watches can miss changes. " +
+	Forced Hint = "; never start the other nodes again with their data. Writes that only they had are lost. " +
 		"Changes to users and roles may be lost as well: review them, and check etcdctl auth status"
 	WitnessRevoked Hint = ": if the old cluster still runs, it has no failover until keelson status is run there"
 	LeftBehind     Hint = " by --force-new-cluster on another node"
 )
+
+// Moved is the advice for member id, which runs at peerURLs although the member list has others.
+func Moved(id string, peerURLs []string, hasToken bool) string {
+	update := fmt.Sprintf("set ETCDCTL_ENDPOINTS to a node that is serving, and run: etcdctl member update %s --peer-urls=%s",
+		id, shellquote.Word(strings.Join(peerURLs, ",")))
+	if !hasToken {
+		return "Restore its old address, or " + update
+	}
+	return "On that node, run keelson join with the addresses of the others. Without the systemd service, " + update
+}
 
 // WALFlag is the setting that puts the Raft log on another disk.
 const WALFlag = "--wal-dir"

@@ -43,6 +43,8 @@ type ClusterConfig struct {
 	// ClusterSize, that many new nodes create the cluster if there is none (--cluster-size).
 	Join        []string
 	ClusterSize int
+	// Shared has the flags, by name, that keelson join copies from this node to a new one.
+	Shared map[string]string
 
 	// Witness is the directory or s3:// URL of the record that is the third vote of two nodes,
 	// or "none" to remove it (--witness). It counts if both nodes have the same.

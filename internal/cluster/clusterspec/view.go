@@ -1,0 +1,43 @@
+package clusterspec
+
+// View is what a command on a machine finds out about the cluster, whether or not the machine's node runs.
+type View struct {
+	// The node in the data directory.
+	Own      Member   // as its Raft log lists it; zero if there is none
+	Known    []Member // all members in that log
+	Damage   error    // why that log cannot be used
+	Original string   // where another process answers as that node
+	Newer    []string // members that answer, and have a newer Raft log; only known if nobody leads
+
+	// The process at this machine's peer URL.
+	Running, Serving bool
+
+	// The cluster that answers. It is that of the other machines, if any answers.
+	Members  []Member
+	Up       []uint64
+	Leader   Member // zero if nobody leads
+	Foreign  bool   // Own belongs to another cluster
+	Split    bool   // the other machines belong to several clusters
+	Size     int    // the highest --cluster-size
+	Settings map[string]string
+
+	Failure error // why addresses have not answered
+	Doubt   error // the same for those that accept connections, and so may run a member
+}
+
+// SharedSettings are those that a new node takes over from a member. They name no file of a machine.
+var SharedSettings = []string{
+	"witness", "heartbeat-interval", "election-timeout", "corrupt-check-time", "listen-metrics-urls",
+	"quota-backend-bytes", "quota-user-bytes", "max-request-bytes", "max-txn-ops", "compact-early",
+	"auto-compaction-mode", "auto-compaction-retention", "history-retention", "history-max-bytes", "history-events",
+	"snapshot-schedule", "snapshot-dir", "snapshot-retention", "snapshot-s3-endpoint", "snapshot-s3-region",
+	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "backup-encrypt-to",
+	"continuous-backup", "continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention",
+}
+
+// PilesUp reports whether one more voter, beside those that are down, would leave a cluster that cannot lose a node.
+// Replacing machines one at a time would then end without a majority.
+func PilesUp(voters, down int) bool {
+	spare := voters - down - (voters+1)/2
+	return voters >= 3 && down > 0 && spare < 1
+}

@@ -1,0 +1,54 @@
+// Package seat records on which machine a node has been a member, and where the members were.
+//
+// The machine tells a node with a new address from a copy of its disk. The addresses outlast a restore,
+// so the nodes find each other again even if their settings name only machines that have been replaced.
+package seat
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+// Seat is the content of layout.Seat. Fields may be added, but not changed.
+type Seat struct {
+	Holder   lineage.Writer `json:"holder"`
+	PeerURLs []string       `json:"peerURLs"` // of the other members
+}
+
+// Load returns the seat of the data directory dir. It is zero if there is none, or it cannot be read.
+func Load(dir string) (s Seat) {
+	text, _ := os.ReadFile(filepath.Join(dir, layout.Seat))
+	if json.Unmarshal(text, &s) != nil {
+		return Seat{}
+	}
+	return s
+}
+
+// holder ignores --machine-name, which a copy would share.
+func holder(dir string) lineage.Writer {
+	w := lineage.Here("", "", dir)
+	w.Server = w.Host // the only fact about a container
+	return w
+}
+
+// IsHere reports whether dir is known to be where its member has last run.
+func IsHere(dir string) bool { return Load(dir).Holder.Is(holder(dir)) }
+
+// Take records that the member runs here. It writes only if something has changed.
+func Take(dir string, peerURLs []string) error {
+	text, err := json.Marshal(Seat{holder(dir), peerURLs})
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, layout.Seat)
+	if old, _ := os.ReadFile(path); bytes.Equal(old, text) {
+		return nil
+	}
+	return durable.Write(path, text)
+}

@@ -1,0 +1,33 @@
+package config
+
+import (
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+)
+
+// share collects the settings that a node offers to those that join it.
+func (c *Config) share(fs *pflag.FlagSet) {
+	if c.Server.Cluster.TokenFile == "" {
+		return
+	}
+	shared := map[string]string{}
+	for _, name := range clusterspec.SharedSettings {
+		if !fs.Changed(name) {
+			continue
+		}
+		value := fs.Lookup(name).Value
+		shared[name] = value.String()
+		if list, ok := value.(pflag.SliceValue); ok {
+			shared[name] = strings.Join(list.GetSlice(), ",")
+		}
+	}
+	for _, name := range c.Server.Waived {
+		if value, isShared := shared[name]; isShared && value == "" {
+			shared[name] = "none"
+		}
+	}
+	c.Server.Cluster.Shared = shared
+}
