@@ -31,7 +31,7 @@ var activities = map[string]string{
 	"member list": "reports connects", "member remove": "changes connects", "member leave": "changes connects",
 
 	"reset": "changes opens", "restore": "changes opens", "repair": "changes opens", "check": "reports connects opens",
-	"migrate": "changes", "import": "changes connects", "export": "changes connects", "verify": "reports",
+	"migrate": "changes", "join": "changes reports", "import": "changes connects", "export": "changes connects", "verify": "reports",
 	"snapshot list": "reports opens", "snapshot status": "reports", "snapshot save": "connects opens",
 	"snapshot restore": "changes opens", "snapshot retire": "changes opens",
 

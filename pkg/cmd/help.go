@@ -18,6 +18,7 @@ Back up, move and repair data:
   snapshot   save, list and inspect backups
   tenant     create, back up, restore and move the tenants of a shared server
   migrate    move this machine's k3s, k0s or kubeadm cluster to keelson, or back
+  join       add, replace, move or recover this machine's node of a cluster
   import     import the data of kine, etcd or another keelson
   export     write the data to a snapshot, a running server or kine
   verify     compare two copies of the data

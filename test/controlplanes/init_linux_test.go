@@ -91,7 +91,7 @@ func supervise(name string, stop syscall.Signal, wanted func() []string) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() {
-			for ctx.Err() == nil && wanted() != nil {
+			for ctx.Err() == nil && slices.Equal(wanted(), args) {
 				time.Sleep(3 * poll)
 			}
 			cancel()

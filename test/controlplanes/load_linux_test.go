@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -38,7 +39,7 @@ func (r *rig) tls(ca, client string) *tls.Config {
 }
 
 func (r *rig) apiClient() *http.Client {
-	r.nodes[0].run(`cd ` + pki + `; field() { sed -n "s/.*client-$1-data: //p" ../super-admin.conf | base64 -d; }
+	r.host(`cd cp1` + pki + `; field() { sed -n "s/.*client-$1-data: //p" ../super-admin.conf | base64 -d; }
 		[ -e admin.key ] || { field certificate >admin.crt; field key >admin.key; }`)
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: r.tls("ca.crt", "admin")}, Timeout: 3 * time.Second}
 }
@@ -85,7 +86,8 @@ func (n *node) client(store string) *clientv3.Client {
 // datastore acknowledged a write, the right one lacks it.
 type load struct {
 	*rig
-	api *http.Client
+	api    *http.Client
+	paused atomic.Bool
 
 	mu      sync.Mutex
 	written map[string]map[string]string // mu; by "API" or "store", the revision of each name
@@ -98,9 +100,16 @@ func (r *rig) startLoad() *load {
 		rig: r, api: r.apiClient(),
 		written: map[string]map[string]string{"API": {}, "store": {}}, last: map[string]time.Time{}, pause: map[string]time.Duration{},
 	}
+	l.add(r.nodes...)
+	return l
+}
+
+// add writes through these nodes, at their present addresses, until the test ends.
+func (l *load) add(nodes ...*node) {
 	var writers sync.WaitGroup
-	r.t.Cleanup(writers.Wait)
-	for _, n := range r.nodes {
+	l.t.Cleanup(writers.Wait)
+	for _, n := range nodes {
+		n := &node{rig: l.rig, name: fmt.Sprint(n.name, "-", l.boots), address: n.address, root: n.root}
 		writers.Go(func() {
 			l.repeat("API", n.name, func(name string) (string, error) {
 				o, err := n.request(l.api, http.MethodPost, `{"metadata": {"name": "`+name+`"}}`)
@@ -112,7 +121,7 @@ func (r *rig) startLoad() *load {
 			writers.Go(func() {
 				defer c.Close()
 				l.repeat("store", "/load/"+store+n.name, func(key string) (string, error) {
-					ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
+					ctx, cancel := context.WithTimeout(l.t.Context(), time.Second)
 					defer cancel()
 					put, err := c.Put(ctx, key, "")
 					if err != nil {
@@ -123,13 +132,15 @@ func (r *rig) startLoad() *load {
 			})
 		}
 	}
-	return l
 }
 
 func (l *load) repeat(via, prefix string, write func(name string) (revision string, _ error)) {
 	pace := time.Tick(3 * poll)
 	for i := 0; l.t.Context().Err() == nil; i++ {
 		<-pace
+		if l.paused.Load() {
+			continue
+		}
 		name := fmt.Sprint(prefix, "-", i)
 		revision, err := write(name)
 		if err != nil {

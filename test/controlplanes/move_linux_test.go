@@ -131,22 +131,6 @@ func (n *node) checkNewEtcdMember() {
 	n.run(etcdctl + " member remove $(read -r _ id _ </run/added; echo $id)")
 }
 
-// TestAfterwards upgrades a migrated cluster, and replaces a node.
-func TestAfterwards(t *testing.T) {
-	tier.Scheduled(t, "controlplanes")
-	onLayouts(t, func(t *testing.T, r *rig) {
-		l, first := r.startLoad(), r.nodes[0]
-		l.move("keelson")
-		if !r.k3s {
-			first.upgrade()
-		}
-		r.replaceLast()
-		l.check("keelson")
-		r.awaitHealth()
-		first.says(moveTo["etcd"], "members have changed", "Nothing was changed")
-	})
-}
-
 func (r *rig) reboot() {
 	for _, n := range r.nodes {
 		n.kill()
@@ -165,36 +149,6 @@ func (n *node) upgrade() {
 		kubectl -n kube-system run kube-apiserver-cp1 --image=none --labels=component=kube-apiserver,tier=control-plane \
 			--annotations=kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint=10.0.0.1:6443 --overrides='{"spec":{"nodeName":"cp1"}}'`)
 	n.says("kubeadm upgrade node phase control-plane --dry-run", "--etcd-servers=unix:///run/keelson/keelson.sock", "path: /run/keelson", "~etcd.yaml")
-}
-
-// replaceLast follows the manual after cp3 is lost.
-func (r *rig) replaceLast() {
-	const section = "Add or replace a node"
-	t, first := r.t, r.nodes[0]
-	page := docspage.Open(t, "docs/migration.md", section)
-	r.nodes[2].kill()
-	remove := page.Take(t, section, "keelson member remove")
-	harness.Eventually(t, "the others have a leader", func() bool {
-		_, err := first.try("kubectl delete --ignore-not-found node cp3")
-		return err == nil
-	})
-	first.run("echo y | " + remove)
-	n := r.newNode(4)
-	r.nodes[2] = n
-	n.copyFromFirst("etc/keelson")
-	for _, program := range []string{"sed", "chown", "systemctl", "touch"} {
-		n.run(page.Take(t, section, program))
-	}
-	n.register()
-	if r.k3s {
-		n.copyFromFirst(k3sDropIn[1:])
-		n.install()
-		return
-	}
-	key := strings.TrimSpace(first.run("kubeadm init phase upload-certs --upload-certs --config=<(kubectl -n kube-system get cm kubeadm-config " +
-		"-o jsonpath={.data.ClusterConfiguration}) | tail -n 1"))
-	// Discovery by token would need a controller manager, and the later phases a kubelet.
-	n.run("kubeadm join phase control-plane-prepare all --control-plane --certificate-key=" + key + " --discovery-file=" + first.root + "/etc/kubernetes/admin.conf")
 }
 
 // TestRefusals checks that nothing stops unless every node is ready, and that a keelson that cannot start does no harm.

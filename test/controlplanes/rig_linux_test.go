@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -33,6 +34,7 @@ type rig struct {
 	k3s   bool
 	nodes []*node
 	boots int
+	up    sync.Map // the address of each running machine, by name
 }
 
 type node struct {
@@ -45,8 +47,16 @@ type node struct {
 
 // onLayouts runs a test for kubeadm and for k3s, each in a new process with its own network.
 func onLayouts(t *testing.T, test func(*testing.T, *rig)) {
+	onMachines(t, []string{"kubeadm", "k3s"}, func(t *testing.T, r *rig) {
+		r.startOnEtcd()
+		test(t, r)
+	})
+}
+
+// onMachines is onLayouts before Kubernetes is installed.
+func onMachines(t *testing.T, layouts []string, test func(*testing.T, *rig)) {
 	const inside = "KEELSON_OWN_NETWORK"
-	for _, layout := range []string{"kubeadm", "k3s"} {
+	for _, layout := range layouts {
 		t.Run(layout, func(t *testing.T) {
 			programs := map[string]string{"keelson": harness.KeelsonBinary(t)}
 			for _, name := range []string{"kubeadm", "kube-apiserver", "kubectl", "etcd", "etcdctl"} {
@@ -74,18 +84,26 @@ func newRig(t *testing.T, k3s bool, programs map[string]string) *rig {
 		testaid.Must(t, os.Symlink(path, filepath.Join(r.dir, "bin", name)))
 	}
 	testaid.Must(t, harness.WriteProgram(r.dir+"/bin/systemctl", []byte(systemctl), 0o755))
-	r.host("ip link set lo up; ip link add name br0 address 02:00:00:00:01:00 type bridge; ip addr add 10.0.0.100/24 dev br0; ip link set br0 up")
+	r.host("ip link set lo up; ip link add name br0 address 02:00:00:00:01:00 type bridge; ip addr add 10.0.0.100/16 dev br0; ip link set br0 up")
 	r.balance()
 	for i := range 3 {
 		r.nodes = append(r.nodes, r.newNode(i+1))
-		r.nodes[i].install()
+	}
+	return r
+}
+
+func (r *rig) startOnEtcd() {
+	for _, n := range r.nodes {
+		n.install()
 	}
 	r.awaitAPIs()
 	r.nodes[0].run("kubeadm init phase upload-config kubeadm --config=/etc/kubeadm.yaml")
 	for _, n := range r.nodes {
 		n.register()
 	}
-	return r
+	if r.k3s {
+		r.nodes[0].run(etcdctl + " put /bootstrap/0 keys")
+	}
 }
 
 // host runs commands outside the nodes, in the rig's directory and network.
@@ -108,8 +126,8 @@ func (r *rig) balance() {
 		_ = to.Close()
 	}
 	forward := func(client net.Conn) {
-		for i := range 3 {
-			if server, err := net.DialTimeout("tcp", fmt.Sprintf("10.0.0.%d:6443", i+1), time.Second); err == nil {
+		for _, address := range r.up.Range {
+			if server, err := net.DialTimeout("tcp", fmt.Sprint(address, ":6443"), time.Second); err == nil {
 				go relay(server, client)
 				relay(client, server)
 				return
@@ -166,9 +184,10 @@ func (n *node) boot() {
 	enter := fmt.Sprintf("#!/bin/sh\nexec nsenter -t %d -m -n -p -u env -i %s HOME=/var KUBECONFIG=/etc/kubernetes/admin.conf \"$@\"\n", pid, n.path())
 	testaid.Must(n.t, harness.WriteProgram(n.root+"/enter", []byte(enter), 0o700))
 	n.boots++
+	n.up.Store(n.name, n.address)
 	n.link = fmt.Sprint("veth", n.boots)
-	n.host(fmt.Sprintf("ip link add name %s up master br0 type veth peer name eth0 address 02:00:00:00:00:0%d netns %d", n.link, n.number, pid))
-	n.run("ip link set lo up; ip addr add " + n.address + "/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.100\n" +
+	n.host(fmt.Sprintf("ip link add name %s up master br0 type veth peer name eth0 address 02:00:00:00:00:%02x netns %d", n.link, n.number, pid))
+	n.run("ip link set lo up; ip addr add " + n.address + "/16 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.100\n" +
 		"for unit in $(ls /etc/enabled); do systemctl start --no-block $unit || :; done")
 }
 
@@ -177,6 +196,7 @@ func (n *node) kill() {
 	if n.init == nil {
 		return
 	}
+	n.up.Delete(n.name)
 	_ = exec.Command("ip", "link", "del", n.link).Run()
 	_ = os.Remove(n.root + "/enter") // the PID may be reused
 	_ = n.init.Process.Kill()
@@ -202,16 +222,29 @@ func (n *node) run(script string) string {
 	return out
 }
 
+// until repeats a script until it succeeds.
+func (n *node) until(script string) {
+	n.t.Helper()
+	var out string
+	defer func() {
+		if n.t.Failed() {
+			n.t.Log(out)
+		}
+	}()
+	harness.Eventually(n.t, n.name+": "+script, func() bool {
+		var err error
+		out, err = n.try(script)
+		return err == nil
+	})
+}
+
 // copyFromFirst copies files, given as shell words relative to the root, from the first node.
 func (n *node) copyFromFirst(files string) { n.host("cd cp1; cp -r --parents " + files + " " + n.root) }
 
 const sharedKeys = "etc/kubernetes/pki/{ca.*,sa.*,front-proxy-ca.*,etcd/ca.*}"
 
-// install lets kubeadm write the certificates and manifests.
-func (n *node) install() {
-	if n.number > 1 {
-		n.copyFromFirst(sharedKeys)
-	}
+// configure writes kubeadm's file for a cluster on etcd.
+func (n *node) configure() {
 	n.write("/etc/kubeadm.yaml", fmt.Sprintf(`apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
 localAPIEndpoint: {advertiseAddress: %s}
@@ -227,6 +260,14 @@ etcd:
   local:
     extraArgs: [{name: initial-cluster, value: "cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380,cp3=https://10.0.0.3:2380"}]
 `, n.address, strings.TrimSpace(n.run("kubeadm version -o short")), balancer))
+}
+
+// install lets kubeadm write the certificates and manifests.
+func (n *node) install() {
+	if n.number > 1 {
+		n.copyFromFirst(sharedKeys)
+	}
+	n.configure()
 	phases := `for phase in "certs all" "kubeconfig all" "etcd local" "control-plane all"; do kubeadm init phase $phase --config=/etc/kubeadm.yaml; done`
 	if !n.k3s {
 		n.run(phases)
@@ -247,12 +288,13 @@ etcd:
 
 // register creates the Node, as the kubelet would.
 func (n *node) register() {
-	n.nodes[0].run(`kubectl create --validate=false -f - <<END
+	n.until(`kubectl apply --validate=false -f - <<END
 apiVersion: v1
 kind: Node
 metadata:
   name: ` + n.name + `
   labels: {node-role.kubernetes.io/control-plane: ""}
   annotations: {kubeadm.alpha.kubernetes.io/cri-socket: "unix:///run/none.sock"}
+status: {addresses: [{type: InternalIP, address: ` + n.address + `}]}
 END`)
 }

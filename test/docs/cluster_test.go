@@ -18,7 +18,7 @@ const (
 	clusterReplace  = "Replace a lost node"
 	clusterDamaged  = "Replace the damaged node"
 	clusterRescue   = "Rescue the only node"
-	clusterMajority = "When the majority is lost for good"
+	clusterMajority = "Force a survivor"
 	clusterRestart  = "Restart and upgrade"
 	clusterCompare  = "Compare the nodes"
 )
@@ -33,6 +33,7 @@ func TestClusterPage(t *testing.T) {
 	exports := []string{page.Take(t, clusterStart, "export ETCDCTL_ENDPOINTS"), page.Take(t, clusterStart, "export ETCDCTL_CACERT")}
 	add := page.Take(t, clusterGrow, "keelson --name=b")
 	promote := page.Take(t, clusterGrow, "etcdctl member promote")
+	recovery.Leave(t, "TestGuide of test/controlplanes runs it", "A damaged node", "keelson join")
 	page.Leave(t, "TestStatefulSet of test/cluster runs it, with DNS and an address for each node", clusterSame, "keelson")
 
 	t.Run("token", func(t *testing.T) {
@@ -56,7 +57,7 @@ func TestClusterPage(t *testing.T) {
 		metricsAre(t, a.Run("curl --silent --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/metrics"), true)
 		ms.restarts(start)
 		ms.replaces(start, add, promote)
-		ms.loses(recovery, start)
+		ms.loses(page, start)
 	})
 	t.Run("grow", func(t *testing.T) {
 		t.Parallel()
@@ -66,13 +67,13 @@ func TestClusterPage(t *testing.T) {
 	})
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, recovery, "a", "b", "c")
+		ms := newMachines(t, page, "a", "b", "c")
 		ms.export(exports)
 		ms.replacesDamaged(start, add, promote)
 	})
 	t.Run("rescue", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, recovery, "a")
+		ms := newMachines(t, page, "a")
 		ms.export([]string{"export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379", exports[1]})
 		ms.rescues(start)
 	})

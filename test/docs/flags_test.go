@@ -17,7 +17,7 @@ import (
 )
 
 // commands lists keelson's commands.
-var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "snapshot retire", "migrate", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "purge", "undo", "web",
+var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "snapshot save", "snapshot status", "snapshot restore", "snapshot retire", "migrate", "join", "import", "export", "verify", "check", "repair", "get", "ls", "top", "log", "diff", "undelete", "purge", "undo", "web",
 	"tenant", "tenant create", "tenant list", "tenant backup", "tenant restore", "tenant move", "tenant resume", "tenant delete", "kine", "token", "version",
 	"status", "member", "member list", "member remove", "member leave"}
 
@@ -29,6 +29,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/s3.md":                          {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/clients.md":                     {"test/docs/clients_test.go", "TestClientsPage"},
 	"docs/cluster.md":                     {"test/docs/cluster_test.go", "TestClusterPage"},
+	"docs/join.md":                        {"test/controlplanes/year_linux_test.go", "TestYear"},
 	"docs/cluster-recovery.md":            {"test/docs/cluster_test.go", "TestClusterPage"},
 	"docs/damage.md":                      {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/fleet.md":                       {"test/docs/fleet_test.go", "TestFleetPage"},

@@ -82,6 +82,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			}
 			return s.Revision, err
 		},
+		Node: server.Cluster, Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
 		IsBlank: func(ctx context.Context) bool {
 			reset := lineage.Load(dir)
 			if reset.Began != lineage.Reset {

@@ -11,13 +11,21 @@ import (
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 )
 
-// addMigration reports an unfinished migration on the machine with this root. The server cannot,
+// addMigration reports an unfinished or undone migration on the machine with this root. The server cannot,
 // because only root may read the journal, and because the migration may have stopped it.
 func addMigration(ctx context.Context, r *health.Report, root fs.FS) {
 	serving := slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.Serving })
 	p, err := switchover.ReadProgress(ctx, root, serving)
 	if err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("Cannot check whether keelson migrate has finished (%v).", err))
+	}
+	if fault := switchover.ReadWiring(root); fault != "" {
+		r.Verdict = health.Unhealthy
+		r.Problems = append(r.Problems, health.Problem{
+			Code: "unwired",
+			Text: "The Kubernetes API on this machine may be down: " + fault + ".",
+			Next: "Run keelson join here. If a tool has rewritten the files, give it keelson's endpoint: see docs/join.md#repair-the-wiring.",
+		})
 	}
 	if p == nil {
 		return

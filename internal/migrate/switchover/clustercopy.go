@@ -84,14 +84,14 @@ func (m *clusterMove) checkStopped(old snapshot.State, members int) error {
 	return nil
 }
 
-// nodeSettings are those of docs/start/ha.md.
+// nodeSettings are the same on all nodes, each of which finds its own address in join.
 func (c cluster) nodeSettings() [][2]string {
 	var urls []string
 	for _, node := range c.Members {
 		urls = append(urls, node.PeerURL)
 	}
 	return [][2]string{
-		{"listen-peer-urls", urls[c.Self]}, {"join", strings.Join(urls, ",")}, {"cluster-size", strconv.Itoa(len(urls))}, {"token-file", tokenFile},
+		{"listen-peer-urls", ""}, {"join", strings.Join(urls, ",")}, {"cluster-size", strconv.Itoa(len(urls))}, {"token-file", tokenFile},
 	}
 }
 

@@ -128,7 +128,7 @@ func (k k3s) start(ctx context.Context) (err error) {
 	order := ""
 	if k.OnKeelson {
 		order = afterKeelson
-		err = write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n")
+		err = k.wire()
 	} else {
 		err = remove(k.Root + k3sDropIn)
 	}

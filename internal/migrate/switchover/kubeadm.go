@@ -44,7 +44,10 @@ func (kubeadm) describe(bool) description {
 	}
 }
 
-func (k kubeadm) isDetached() bool { return k.Unfinished && exists(k.Root+etcdManifest) }
+func (k kubeadm) isDetached() bool {
+	manifest, _ := os.ReadFile(k.Root + apiManifest) // it is missing while the API is stopped
+	return exists(k.Root+etcdManifest) || isStray(manifest)
+}
 
 func (k kubeadm) inspect(ctx context.Context) error {
 	api, apiErr := os.ReadFile(k.Root + apiManifest)
@@ -134,7 +137,7 @@ func (k kubeadm) start(ctx context.Context) error {
 		}
 	}
 	if k.OnKeelson {
-		if err := write(k.Root+joinGuard, "kube-apiserver needs this file. Create it on another node only if that node's keelson has this cluster's data.\n"); err != nil {
+		if err := k.wire(); err != nil {
 			return err
 		}
 	}

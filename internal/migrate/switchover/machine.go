@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -49,6 +50,9 @@ type Machine struct {
 	IsBlank func(ctx context.Context) bool
 	// CheckBackups returns ErrBackups if keelson's backup locations have another store than the one with this ID.
 	CheckBackups func(ctx context.Context, id string) error
+	// Node has the service's cluster settings, and Setting returns the value of any of its flags.
+	Node    driver.ClusterConfig
+	Setting func(name string) string
 	// OldState returns the revisions of the old datastore at path.
 	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }
@@ -138,7 +142,7 @@ func (p *Plan) clusterUID(ctx context.Context) (string, error) {
 func (p *Plan) awaitAPI(ctx context.Context) error {
 	return p.await(ctx, "the API", func() error {
 		uid, err := p.clusterUID(ctx)
-		if err == nil && uid != p.UID {
+		if err == nil && p.UID != "" && uid != p.UID { // a node that has joined later has no journal
 			return errors.New("it serves a different cluster")
 		}
 		return err

@@ -59,7 +59,7 @@ func k3sSnapshotNote(settings map[string]string) string {
 // Growth says how to add a control plane node after the migration.
 func (p *Plan) Growth() string {
 	if p.Cluster != nil {
-		return "To add or replace a control plane node, follow docs/migration.md#add-or-replace-a-node"
+		return "To add or replace a control plane node, run keelson join on the new machine: see docs/join.md#add-or-replace-a-node"
 	}
 	return "A second control plane node must share this data: before you add one, follow docs/kubernetes/" + p.distribution().describe(true).growth
 }

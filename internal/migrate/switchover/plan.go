@@ -65,7 +65,7 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	case p.Cluster != nil && (p.OnKeelson || p.Unfinished):
 		return p, p.cluster().checkStored(ctx)
 	case m.IsNode:
-		return p, ErrLayout.Errorf("the keelson service is a node of a cluster that this command has not set up")
+		return p, errNode(toKeelson)
 	case !toKeelson && p.Old == "" && exists(m.Root+k0sKubeconfig):
 		return p, advice.Hint(errors.New("there is no migration to undo on this machine"), ": follow docs/kubernetes/k0s.md#the-way-back")
 	case !toKeelson && p.Old == "":
@@ -92,6 +92,14 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 		return p, ErrLayout.Errorf("%s is missing", old)
 	}
 	return p, durable.CheckRoom(filepath.Dir(p.oldFiles()[0]), 2*p.Bytes, 0)
+}
+
+func errNode(toKeelson bool) error {
+	const cause = "the keelson service is a node of a cluster that this command has not set up"
+	if toKeelson {
+		return ErrLayout.Errorf("%s. If that cluster has Kubernetes' data, run keelson join instead", cause)
+	}
+	return ErrLayout.Errorf("%s", cause)
 }
 
 // detect returns a new journal for the distribution on this machine.

@@ -1,0 +1,223 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// Peers reaches the nodes of a cluster with its token.
+type Peers interface {
+	Look(ctx context.Context, own, peerURLs []string) (clusterspec.View, error)
+	State(ctx context.Context, peerURL string) (running, serving bool)
+	Remove(ctx context.Context, leader clusterspec.Member, id uint64) error
+}
+
+// Join is a plan that makes this machine a node of its cluster, and points Kubernetes at it.
+//
+// It needs no journal: the plan follows from the machine and the cluster, so a repeated or interrupted run
+// does what is left. The server itself checks each change of the members again.
+type Join struct {
+	*Machine
+	situation
+	Job     Job
+	Steps   []Step
+	Notes   []string
+	Waiting bool // the node will not serve until others have started
+
+	network network
+	peers   Peers
+}
+
+// NewJoin inspects the machine and the cluster, and changes nothing.
+func NewJoin(ctx context.Context, m *Machine, r JoinRequest, peers func(tokenFile string) Peers) (*Join, error) {
+	j := &Join{Machine: m, situation: situation{JoinRequest: r}, Job: JobKeep}
+	j.peers = peers(j.tokenFile())
+	stored, err := readJournal(os.DirFS(m.Root + "/"))
+	if err != nil {
+		return nil, err
+	}
+	if stored.Unfinished {
+		return nil, ErrUnfinished.Errorf("a migration has not finished on this machine: see keelson status")
+	}
+	if err := j.checkNoDatastore(); err != nil {
+		return nil, err
+	}
+	if j.concernsCluster() {
+		if err := j.planNode(ctx); err != nil {
+			return nil, err
+		}
+	} else if j.systemctl(ctx, "is-active keelson") != nil {
+		return nil, ErrNoCluster.Errorf("this machine belongs to no cluster, and keelson is not running. %s", noClusterHint)
+	}
+	j.planWiring(ctx)
+	return j, nil
+}
+
+// concernsCluster is false for a server whose wiring is all that can be repaired.
+func (j *Join) concernsCluster() bool {
+	return j.Node.TokenFile != "" || len(j.PeerURLs)+len(j.Replace) > 0 || j.Recover || j.Rejoin || j.Moved || j.OwnURL != ""
+}
+
+func (j *Join) tokenFile() string { return cmp.Or(j.Node.TokenFile, j.Root+tokenFile) }
+
+func (j *Join) planNode(ctx context.Context) (err error) {
+	switch {
+	case j.Node.InitialCluster+j.Node.DiscoverySRV+j.Node.PeerTLS.CertFile != "":
+		return ErrLayout.Errorf("this node has etcd's cluster flags instead of a token: follow docs/cluster.md#with-etcds-flags")
+	case j.ConfigFile == "":
+		return ErrLayout.Errorf("the keelson service has no configuration file")
+	case !exists(j.tokenFile()):
+		return ErrNoToken.Errorf("%s is missing: copy it from a member. If there is none, create it with: keelson token > %[1]s", j.tokenFile())
+	}
+	if err := j.observe(ctx); err != nil {
+		return err
+	}
+	if j.Job, err = j.job(); err != nil {
+		return err
+	}
+	gone, err := j.removals(j.Job)
+	if err != nil {
+		return err
+	}
+	j.Waiting = j.Job == JobFound || j.Job == JobKeep && !j.hasMajority()
+	settings, err := j.settings(ctx)
+	if err != nil {
+		return err
+	}
+	return j.planSteps(ctx, gone, settings)
+}
+
+func (j *Join) observe(ctx context.Context) (err error) {
+	if j.network, err = net.InterfaceAddrs(); err != nil {
+		return err
+	}
+	id, _, _ := raftlog.Identify(j.DataDir) // Look reports damage
+	listed, _ := raftlog.Members{Members: drivers.Members(j.DataDir)}.Member(id.Node)
+	if j.OwnURL, err = j.chooseOwnURL(ctx, listed.PeerURLs); err != nil {
+		return err
+	}
+	own := []string{j.OwnURL}
+	for _, url := range slices.Concat(listed.PeerURLs, j.Node.ListenPeerURLs) {
+		if j.network.local(ctx, url) != "" {
+			own = append(own, url)
+		}
+	}
+	if j.View, err = j.peers.Look(ctx, own, slices.Concat(j.PeerURLs, j.Node.Join)); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return j.network.local(ctx, url) == j.OwnURL }) {
+		j.Own.PeerURLs = []string{j.OwnURL} // the list may have a name for it
+	}
+	j.seated, j.restored = seat.IsHere(j.DataDir), lineage.Load(j.DataDir).IsPrepared()
+	j.hasData = j.isNode() || j.Damage != nil || j.restored
+	if !j.hasData {
+		revision, err := j.Revision(ctx)
+		j.hasData = revision > 1 || err != nil // what cannot be read may be data
+	}
+	return nil
+}
+
+// settings returns those that have to change. A member that serves at its address keeps what the operator has chosen.
+func (j *Join) settings(ctx context.Context) (changed [][2]string, _ error) {
+	set := func(key, value, now string) {
+		if value != now {
+			changed = append(changed, [2]string{key, value})
+		}
+	}
+	isLost := !j.Serving && len(j.PeerURLs) > 0
+	if j.Job != JobKeep || j.hasMoved() || isLost || j.Node.TokenFile == "" {
+		join := j.joinURLs(ctx)
+		if j.Job == JobFound && len(join) != len(j.PeerURLs) {
+			return nil, ErrNoAddress.Errorf("--new needs the address of every node once, including this one's, %s", hostOf(j.OwnURL))
+		}
+		set("join", strings.Join(join, ","), strings.Join(slices.Sorted(slices.Values(j.Node.Join)), ","))
+		set("token-file", j.tokenFile(), j.Node.TokenFile)
+		if now := strings.Join(j.Node.ListenPeerURLs, ","); now != "" {
+			set("listen-peer-urls", j.OwnURL, now)
+		}
+		if now := strings.Join(j.Node.InitialAdvertisePeerURLs, ","); now != "" && j.network.local(ctx, now) != j.OwnURL {
+			set("initial-advertise-peer-urls", j.OwnURL, now)
+		}
+	}
+	set("cluster-size", strconv.Itoa(j.size(j.Job, j.Node.ClusterSize)), strconv.Itoa(j.Node.ClusterSize))
+	if now := j.Setting("lazy-sync"); now != "0s" { // a cluster does not support it
+		set("lazy-sync", "0s", now)
+	}
+	for _, key := range clusterspec.SharedSettings {
+		value, now := j.Setting(key), j.Setting(key)
+		if shared, ok := j.Settings[key]; ok && j.Job == JobAdd && !j.HasSetting(key) {
+			value = shared
+		}
+		if key == "listen-metrics-urls" {
+			value = j.onThisMachine(ctx, value)
+		}
+		set(key, value, now)
+	}
+	return changed, j.CheckSettings(changed)
+}
+
+// joinURLs returns where the node is to look. It has no other address of this machine, so the node finds its own in it.
+func (j *Join) joinURLs(ctx context.Context) []string {
+	urls := slices.Clone(j.PeerURLs)
+	if j.Job == JobKeep && len(urls) == 0 {
+		urls = slices.Clone(j.Node.Join)
+	}
+	for _, m := range j.members(j.isUp) {
+		if j.isLed() && !j.isOwn(m) {
+			urls = append(urls, m.PeerURLs...)
+		}
+	}
+	urls = slices.DeleteFunc(urls, func(url string) bool { return j.network.local(ctx, url) != "" })
+	return slices.Compact(slices.Sorted(slices.Values(append(urls, j.OwnURL))))
+}
+
+// onThisMachine puts this node's address in the place of another machine's, in a list of URLs.
+func (j *Join) onThisMachine(ctx context.Context, list string) string {
+	urls := strings.Split(list, ",")
+	for i, url := range urls {
+		if net.ParseIP(hostOf(url)).IsGlobalUnicast() && j.network.local(ctx, url) == "" {
+			scheme, _, _ := strings.Cut(url, "://")
+			urls[i] = scheme + "://" + net.JoinHostPort(hostOf(j.OwnURL), url[strings.LastIndex(url, ":")+1:])
+		}
+	}
+	return strings.Join(urls, ",")
+}
+
+// Run carries out the plan, and announces each step.
+func (j *Join) Run(ctx context.Context, announce func(string)) error {
+	err := runSteps(ctx, j.Steps, announce)
+	if err != nil && j.Job == JobForce { // a later start must not force the cluster unattended
+		err = errors.Join(err, j.disarmForce())
+	}
+	return err
+}
+
+// Outcome describes the node after the plan.
+func (j *Join) Outcome() string {
+	switch {
+	case !j.concernsCluster():
+		return "Kubernetes on this machine needs no further change."
+	case j.Job == JobFound:
+		return "The cluster forms once this command has run on all its nodes. Then check it with keelson status."
+	case j.Waiting:
+		return fmt.Sprintf("This node waits for %s. Run this command there, and then check the cluster with keelson status.\n"+
+			"If those nodes are lost for good, run keelson join --recover here.", labels(j.members(j.isAbsent)))
+	case j.Job == JobKeep, j.Job == JobAdd:
+		return "This node is a member of the cluster, at " + j.OwnURL + "."
+	}
+	return "This node serves alone. To add each further node, run this there: keelson join --rejoin " + shellquote.Word(j.OwnURL)
+}

@@ -1,0 +1,257 @@
+package switchover
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// The refusals of NewJoin. Each comes with its advice.
+const (
+	ErrNoToken      advice.Code = "no-token"
+	ErrNoAddress    advice.Code = "no-address"
+	ErrNoCluster    advice.Code = "no-cluster-answers"
+	ErrNoMajority   advice.Code = "no-majority"
+	ErrTwoClusters  advice.Code = "two-clusters"
+	ErrOwnData      advice.Code = "own-data"
+	ErrOwnDatastore advice.Code = "own-datastore"
+	ErrCopy         advice.Code = "copy-of-a-member"
+	ErrMemberDown   advice.Code = "member-down"
+	ErrMemberUp     advice.Code = "member-up"
+	ErrSurvivor     advice.Code = "other-survivor"
+)
+
+// JoinRequest is what the operator asks of keelson join.
+type JoinRequest struct {
+	PeerURLs []string // where to look
+	OwnURL   string   // empty to choose one
+	Replace  []string // members that are gone for good
+
+	New, Recover bool
+	Rejoin       bool // this machine's data may be set aside
+	Moved        bool // this machine's data is a member's original
+
+	RestoreArgs []string // for keelson restore
+}
+
+// Job is what keelson join does with this machine's node. The values are output.
+type Job string
+
+// The jobs.
+const (
+	JobKeep    Job = "keep"    // it is a member, perhaps at a new address
+	JobAdd     Job = "add"     // it joins without data
+	JobFound   Job = "found"   // it forms a cluster together with others
+	JobForce   Job = "force"   // it continues without the other members
+	JobRestore Job = "restore" // it starts a cluster from a backup
+	JobResume  Job = "resume"  // it starts a cluster from data that has been restored
+)
+
+// situation is all that decides a job. Its methods are pure.
+type situation struct {
+	JoinRequest
+	clusterspec.View
+	hasData  bool // of any kind
+	restored bool // the data comes straight from keelson restore
+	seated   bool // the member has last run on this machine
+}
+
+func (s situation) isNode() bool { return s.Own.ID != 0 }
+func (s situation) isLed() bool  { return s.Leader.ID != 0 }
+
+func (s situation) isUp(m clusterspec.Member) bool { return slices.Contains(s.Up, m.ID) }
+
+func (s situation) isOwn(m clusterspec.Member) bool {
+	return m.ID == s.Own.ID && !s.Foreign && s.Original == ""
+}
+
+func (s situation) isHere(m clusterspec.Member) bool { return slices.Contains(m.PeerURLs, s.OwnURL) }
+
+func (s situation) hasMoved() bool { return len(s.Own.PeerURLs) > 0 && !s.isHere(s.Own) }
+
+// members returns those of the best list for which keep holds.
+func (s situation) members(keep func(clusterspec.Member) bool) []clusterspec.Member {
+	all := s.Members
+	if all == nil {
+		all = s.Known
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(m clusterspec.Member) bool { return !keep(m) })
+}
+
+func isVoter(m clusterspec.Member) bool { return !m.Learner }
+
+func (s situation) isAbsent(m clusterspec.Member) bool {
+	return isVoter(m) && !s.isUp(m) && !s.isOwn(m)
+}
+
+// hasMajority reports whether the cluster works once this machine's member runs.
+func (s situation) hasMajority() bool {
+	return s.isLed() || 2*len(s.members(s.isAbsent)) < len(s.members(isVoter))
+}
+
+func (s situation) job() (Job, error) {
+	wasRemoved := s.isLed() && len(s.members(s.isOwn)) == 0
+	switch {
+	case s.Split:
+		return "", ErrTwoClusters.Errorf("the nodes that answer belong to different clusters: stop the wrong ones, and keep their data")
+	case s.Serving && !s.Foreign && s.Original == "" && !wasRemoved:
+		return JobKeep, nil
+	case s.Rejoin:
+		return JobAdd, s.checkLeader()
+	case s.Original != "":
+		return "", ErrCopy.Errorf("this machine has a copy of the data of %s, which runs at %s. %s", label(s.Own), s.Original, rejoinHint)
+	case s.Damage != nil:
+		return "", ErrOwnData.Errorf("%s\nIf the other nodes serve, add --rejoin. Otherwise see docs/cluster-recovery.md#a-damaged-node",
+			advice.Cause(s.Damage))
+	case s.Foreign, s.hasData && !s.isNode() && len(s.Up) > 0:
+		return "", ErrOwnData.Errorf("this machine has other data than the cluster of %s. %s. "+
+			"To keep this machine's data instead, stop keelson on those nodes", labels(s.members(s.isUp)), rejoinHint)
+	case wasRemoved:
+		return JobAdd, nil
+	case s.isNode():
+		return s.jobOfMember()
+	case len(s.Up) > 0:
+		return "", s.checkLeader()
+	}
+	return s.jobWithoutCluster()
+}
+
+const rejoinHint = "To set it aside and join as a new node, add --rejoin"
+
+func (s situation) jobOfMember() (Job, error) {
+	switch forces := s.Recover && !s.hasMajority(); {
+	case forces && len(s.Newer) > 0:
+		return "", ErrSurvivor.Errorf("%s has newer data than this node: run this command there", printable.Line(s.Newer[0]))
+	case forces && len(s.Known) == 0:
+		return "", ErrSurvivor.Errorf("this node has never received the cluster's data: use another node, or run keelson restore first")
+	case s.hasMoved() && !s.seated && !s.Moved:
+		return "", ErrCopy.Errorf("this machine has the data of %s, but not its address, and may be a copy. %s. "+
+			"If this is the member's original disk, add --moved instead", label(s.Own), rejoinHint)
+	case forces:
+		return JobForce, s.checkSilence()
+	}
+	return JobKeep, nil
+}
+
+// jobWithoutCluster is job for a machine that is no member, and finds none.
+func (s situation) jobWithoutCluster() (Job, error) {
+	switch {
+	case s.New:
+		return JobFound, s.checkSilence()
+	case s.Recover && s.restored:
+		return JobResume, s.checkSilence()
+	case s.Recover && s.hasData:
+		return "", ErrOwnData.Errorf("this machine has the data of a single server: to replace it with a backup, run keelson restore first")
+	case s.Recover:
+		return JobRestore, s.checkSilence()
+	}
+	return "", s.checkLeader()
+}
+
+func (s situation) checkSilence() error {
+	if s.Doubt == nil {
+		return nil
+	}
+	return ErrSurvivor.Errorf("%w\nA member may be running there: correct the token, or stop that process", s.Doubt)
+}
+
+func (s situation) checkLeader() error {
+	switch {
+	case s.isLed():
+		return nil
+	case len(s.Up) > 0:
+		return s.errNoMajority()
+	case s.Failure != nil:
+		return ErrNoCluster.Errorf("no member of a cluster answers: %w\n%s", s.Failure, noClusterHint)
+	}
+	return ErrNoCluster.Errorf("no member of a cluster answers. %s", noClusterHint)
+}
+
+const noClusterHint = "Give the address of a running member. If all are lost, use --recover. To start a cluster, use --new"
+
+func (s situation) errNoMajority() error {
+	down := s.members(func(m clusterspec.Member) bool { return !s.isUp(m) })
+	if len(down) == 0 {
+		return ErrNoMajority.Errorf("the cluster has no leader: try again, or see keelson status on %s", labels(s.members(s.isUp)))
+	}
+	return ErrNoMajority.Errorf("the cluster has no leader without %s. Start those nodes, or give their new addresses. "+
+		"If they are lost for good, run keelson join --recover on %s", labels(down), labels(s.members(s.isUp)))
+}
+
+// removals returns the members that the operator has named, if the job can succeed without them.
+func (s situation) removals(job Job) ([]clusterspec.Member, error) {
+	isGone := func(m clusterspec.Member) bool {
+		keeps := job != JobAdd && s.isOwn(m) // after a first run, this node may have the name
+		return !keeps && !s.isHere(m) && slices.ContainsFunc(s.Replace, func(word string) bool { return isNamed(m, word) })
+	}
+	gone := s.members(isGone)
+	if i := slices.IndexFunc(gone, s.isUp); i >= 0 {
+		return nil, ErrMemberUp.Errorf("%s is running. Join without --replace, and then delete its Node and switch it off", label(gone[i]))
+	}
+	if len(gone) > 0 && !s.isLed() {
+		return nil, s.checkLeader()
+	}
+	if job != JobAdd {
+		return gone, nil
+	}
+	blocking := s.members(func(m clusterspec.Member) bool { return !isGone(m) && !s.isHere(m) && !s.isUp(m) })
+	voters := s.members(func(m clusterspec.Member) bool { return isVoter(m) && !isGone(m) })
+	takesOver := len(s.members(s.isHere)) > 0
+	pilesUp := clusterspec.PilesUp(len(voters), len(blocking)) || len(voters) == 2 // beside a witness, a third vote needs both
+	for _, m := range blocking {
+		if m.Learner || pilesUp && !takesOver {
+			return nil, ErrMemberDown.Errorf("%s is down. Start it, or if it is gone for good, add --replace=%s",
+				label(m), shellquote.Word(label(m)))
+		}
+	}
+	return gone, nil
+}
+
+func isNamed(m clusterspec.Member, word string) bool {
+	hasHost := func(peer string) bool { return peer == word || hostOf(peer) == word }
+	return strings.EqualFold(m.Name, word) || strconv.FormatUint(m.ID, 16) == word || slices.ContainsFunc(m.PeerURLs, hasHost)
+}
+
+// size returns the cluster-size for a node that has configured. An even number of voters is usually a replacement in progress.
+func (s situation) size(job Job, configured int) int {
+	voters := len(s.members(func(m clusterspec.Member) bool { return isVoter(m) && s.isUp(m) && !s.isOwn(m) })) + 1
+	if job == JobFound {
+		return len(s.PeerURLs)
+	}
+	if job == JobAdd {
+		configured = cmp.Or(s.Size, configured)
+	}
+	if configured == 0 {
+		return 0
+	}
+	return max(configured, voters-1+voters%2)
+}
+
+func hostOf(peerURL string) string {
+	u, err := url.Parse(peerURL)
+	if err != nil {
+		return ""
+	}
+	return u.Hostname()
+}
+
+func label(m clusterspec.Member) string {
+	return printable.Line(cmp.Or(m.Name, fmt.Sprintf("%x", m.ID)))
+}
+
+func labels(members []clusterspec.Member) string {
+	var all []string
+	for _, m := range members {
+		all = append(all, label(m))
+	}
+	slices.Sort(all)
+	return strings.Join(all, ", ")
+}

@@ -1,0 +1,217 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+const forceSetting = "force-new-cluster"
+
+func (j *Join) add(text string, do func(context.Context) error) {
+	j.Steps = append(j.Steps, Step{text, do})
+}
+
+func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
+	for _, m := range gone {
+		j.add("remove the member "+label(m), func(ctx context.Context) error { return j.peers.Remove(ctx, j.Leader, m.ID) })
+	}
+	keepsData := j.Job == JobKeep || j.Job == JobFound
+	takesSeat := j.Job != JobAdd && j.hasMoved() && !j.seated
+	if j.Job != JobForce && j.Node.ForceNewCluster {
+		j.add("turn off "+forceSetting, func(context.Context) error { return j.generate([][2]string{{forceSetting, ""}}) })
+	}
+	if keepsData && j.Running && len(settings) == 0 && !takesSeat {
+		if !j.Serving && !j.Waiting {
+			return j.awaitNode(ctx, time.Now()) // it is catching up
+		}
+		return nil
+	}
+	if err := j.checkPeerPort(ctx); err != nil {
+		return err
+	}
+	j.add("stop keelson, if it runs", func(ctx context.Context) error { return j.systemctl(ctx, "stop keelson") })
+	if len(settings) > 0 {
+		text := "update " + generated.Path(j.ConfigFile) + ":"
+		for _, setting := range settings {
+			text += "\n" + setting[0] + ": " + setting[1]
+		}
+		j.add(text, func(context.Context) error { return j.generate(settings) })
+	}
+	if takesSeat {
+		j.add("record that "+label(j.Own)+" has moved to this machine", func(context.Context) error { return seat.Take(j.DataDir, nil) })
+	}
+	switch j.Job {
+	case JobAdd:
+		return j.planAdd()
+	case JobForce:
+		j.planForce()
+		return nil
+	case JobRestore:
+		if err := j.planRestore(ctx); err != nil {
+			return err
+		}
+	case JobKeep:
+		if j.hasMoved() {
+			j.Notes = append(j.Notes, "Kubernetes' own certificates and manifests may name the old address: this command leaves them alone.")
+		}
+	}
+	j.add("enable keelson, and start it at "+j.OwnURL, j.start)
+	return nil
+}
+
+// checkPeerPort finds another program on the port, such as etcd.
+func (j *Join) checkPeerPort(ctx context.Context) error {
+	if j.Running || j.Node.TokenFile != "" && j.systemctl(ctx, "is-active keelson") == nil {
+		return nil
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", strings.TrimPrefix(j.OwnURL, "https://"))
+	if err != nil {
+		return ErrNoAddress.Errorf("keelson cannot use its peer port: %w", err)
+	}
+	return l.Close()
+}
+
+func (j *Join) planAdd() error {
+	if j.hasData {
+		if err := durable.CheckRoom(j.DataDir, dataBytes(j.DataDir), 0); err != nil {
+			return fmt.Errorf("cannot keep a copy of this machine's data: %w", err)
+		}
+		kept := restore.KeptName(j.DataDir, 0, "")
+		j.add("set this machine's data aside as "+kept, func(context.Context) error {
+			restore.RemoveUnfinished(j.DataDir)
+			if err := restore.KeepFiles(kept); err != nil {
+				return err
+			}
+			return restore.Empty(j.DataDir)
+		})
+		j.Notes = append(j.Notes, "The old data has all Secrets, so delete it once the cluster is healthy.")
+	}
+	text := "enable keelson, and join " + labels(j.members(j.isUp)) + " at " + j.OwnURL
+	if former := j.members(j.isHere); len(former) > 0 {
+		text += ", in place of " + labels(former)
+	}
+	j.add(text, func(ctx context.Context) error {
+		if len(j.Node.ListenPeerURLs)+len(j.Node.InitialAdvertisePeerURLs) == 0 {
+			return j.start(ctx)
+		}
+		// With such settings, the server takes a node beyond the size for a rehearsal.
+		if err := j.generate([][2]string{{"cluster-size", "0"}}); err != nil {
+			return err
+		}
+		failure := j.start(ctx)
+		return errors.Join(failure, j.generate([][2]string{{"cluster-size", strconv.Itoa(j.size(JobAdd, j.Node.ClusterSize))}}))
+	})
+	if j.Settings == nil {
+		j.Notes = append(j.Notes, "The cluster does not tell its settings: give this node the same backup settings and limits yourself.")
+	}
+	return nil
+}
+
+// dataBytes estimates the size of restore.KeepFiles' copy.
+func dataBytes(dir string) (total int64) {
+	for _, name := range []string{layout.Database, layout.History, layout.Raft} {
+		_ = filepath.Walk(filepath.Join(dir, name), func(_ string, info fs.FileInfo, err error) error { // the copy reports errors
+			if err == nil {
+				total += info.Size()
+			}
+			return err
+		})
+	}
+	return total
+}
+
+func (j *Join) planForce() {
+	others := j.members(func(m clusterspec.Member) bool { return !j.isOwn(m) })
+	j.add("remove "+labels(others)+" from the cluster, raise the revision, and start keelson alone", func(ctx context.Context) error {
+		if err := remove(filepath.Join(j.DataDir, layout.ForceUsed)); err != nil {
+			return err
+		}
+		if err := j.generate([][2]string{{forceSetting, "true"}}); err != nil {
+			return err
+		}
+		if err := j.start(ctx); err != nil {
+			return err
+		}
+		return j.disarmForce()
+	})
+	j.Notes = append(j.Notes, "No answer came from "+labels(j.members(j.isAbsent))+". Writes that only those nodes have are lost.",
+		"If they are merely unreachable from here, they may still be serving, and this would split the cluster.")
+}
+
+func (j *Join) disarmForce() error { return generated.Remove(j.ConfigFile, forceSetting) }
+
+func (j *Join) planRestore(ctx context.Context) error {
+	command := func(mode string) []string {
+		return slices.Concat([]string{"keelson", "restore", mode, "--join=" + j.OwnURL}, j.RestoreArgs)
+	}
+	out, err := j.Exec(ctx, command("--dry-run")...)
+	if err != nil {
+		return fmt.Errorf("this machine has no data, and cannot restore a backup: %w\n"+
+			"Put the cluster's %s back, or name the backup with --from", err, filepath.Dir(j.ConfigFile))
+	}
+	backup, _, _ := strings.Cut(out, "\n\n")
+	j.add("restore this backup, and raise the revision:\n"+backup, func(ctx context.Context) error { return j.exec(ctx, command("--yes")) })
+	j.Notes = append(j.Notes, "Writes after that state are lost. If any node still has its data, run this command there instead.")
+	return nil
+}
+
+func (j *Join) start(ctx context.Context) error {
+	if err := restore.MakeDirectory(j.DataDir, j.User); err != nil {
+		return err
+	}
+	if err := j.grantFiles(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := j.systemctl(ctx, "enable --now --no-block keelson"); err != nil {
+		return err
+	}
+	return j.awaitNode(ctx, began)
+}
+
+// awaitNode returns once the node serves, or if it has to wait for others, once it answers them.
+func (j *Join) awaitNode(ctx context.Context, began time.Time) error {
+	var failure error
+	err := j.await(ctx, "keelson", func() error {
+		note := startup.Read(j.socket())
+		if note.Failed.After(began) {
+			failure = fmt.Errorf("keelson cannot start: %s", note.Failure)
+			return nil
+		}
+		if running, serving := j.peers.State(ctx, j.OwnURL); serving || running && j.Waiting {
+			return nil
+		}
+		return errors.New(cmp.Or(note.Waiting, "it does not serve yet: see keelson status"))
+	})
+	return cmp.Or(failure, err)
+}
+
+// grantFiles gives the service what root has copied or written.
+func (j *Join) grantFiles(ctx context.Context) error {
+	paths := []string{j.tokenFile()}
+	if exists(j.DataDir) {
+		paths = append(paths, j.DataDir)
+	}
+	if err := os.Chmod(j.tokenFile(), 0o600); err != nil {
+		return err
+	}
+	return j.exec(ctx, append([]string{"chown", "-RH", j.User + ":"}, paths...))
+}

@@ -1,0 +1,207 @@
+package switchover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/pkg/etcddir"
+)
+
+// Keys that show which distribution has written the data.
+const (
+	k3sKeys     = "/bootstrap/"
+	kubeadmKeys = "/registry/configmaps/kube-system/kubeadm-config"
+)
+
+// isStray reports whether a manifest of kube-apiserver has lost its way to keelson, as when it is generated
+// from kubeadm's earlier configuration. Any other endpoint is the operator's choice.
+func isStray(manifest []byte) bool {
+	container := at(parse(string(manifest)), "spec", "containers", "kube-apiserver")
+	for _, flag := range at(container, "command").Content {
+		if localEtcd.MatchString(flag.Value) {
+			return true
+		}
+	}
+	for _, mount := range at(container, "volumeMounts").Content {
+		if strings.HasPrefix(strings.TrimPrefix(endpoint, "unix://"), at(mount, "mountPath").Value) {
+			return false
+		}
+	}
+	return namesKeelson.Match(manifest)
+}
+
+// ReadWiring says what keeps Kubernetes on the machine with this root from using keelson, or returns "".
+// It reports only machines that a command has wired, and only what this user may read.
+func ReadWiring(root fs.FS) string {
+	has := func(path string) bool {
+		_, err := fs.Stat(root, path[1:])
+		return err == nil
+	}
+	lacks := func(path string) bool {
+		_, err := fs.Stat(root, path[1:])
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	moved, _ := readJournal(root)
+	manifest, _ := fs.ReadFile(root, apiManifest[1:])
+	order, _ := fs.ReadFile(root, unit{name: "k3s"}.dropIn()[1:])
+	onKubeadm := has(joinGuard) || moved.OnKeelson && moved.Kubeadm
+	switch {
+	case moved.Unfinished:
+	case onKubeadm && isStray(manifest):
+		return apiManifest + " does not lead to keelson"
+	case onKubeadm && has(etcdManifest):
+		return etcdManifest + " starts etcd again"
+	case strings.Contains(string(manifest), joinGuard) && lacks(joinGuard):
+		return joinGuard + " is missing"
+	case strings.Contains(string(order), afterKeelson) && has(k3sData) && lacks(k3sDropIn) && !k3sNamesKeelson(root):
+		return k3sDropIn + " is missing"
+	}
+	return ""
+}
+
+// k3sNamesKeelson reports whether k3s has the endpoint in any of its files.
+func k3sNamesKeelson(root fs.FS) bool {
+	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*", k3sUnit + "*", k3sUnit + ".d/*", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
+		files, _ := fs.Glob(root, pattern[1:]) // the patterns are valid
+		for _, file := range files {
+			if text, _ := fs.ReadFile(root, file); namesKeelson.Match(text) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// wired is the plan of a machine whose data is in keelson, whether or not it has had a migration.
+func (j *Join) wired(onKubeadm bool) *Plan {
+	return &Plan{Machine: j.Machine, journal: journal{Kubeadm: onKubeadm, OnKeelson: true}, toKeelson: true}
+}
+
+// checkNoDatastore refuses a machine whose Kubernetes has data elsewhere. It may be another cluster's, or the only copy.
+func (j *Join) checkNoDatastore() error {
+	var paths []string
+	if !k3sNamesKeelson(os.DirFS(j.Root + "/")) {
+		paths = append(paths, k3sData+"/state.db")
+	}
+	paths = append(paths, filepath.Join(k3sData, "etcd", etcddir.Log))
+	if manifest, err := os.ReadFile(j.Root + etcdManifest); err == nil {
+		paths = append(paths, filepath.Join(at(parse(string(manifest)), "spec", "volumes", "etcd-data", "hostPath", "path").Value, etcddir.Log))
+	}
+	for _, path := range paths {
+		if _, err := os.Stat(j.Root + path); err == nil {
+			return ErrOwnDatastore.Errorf("Kubernetes on this machine has its own data, in %s. To move that to keelson, run keelson migrate. "+
+				"If it was installed too early and has nothing that you need, run k3s-uninstall.sh or kubeadm reset, and then this command", path)
+		}
+	}
+	return nil
+}
+
+func (j *Join) planWiring(ctx context.Context) {
+	root := os.DirFS(j.Root + "/")
+	switch {
+	case exists(j.Root + apiManifest), exists(j.Root + stoppedAPI):
+		k := kubeadm{j.wired(true)}
+		if ReadWiring(root) != "" || !exists(j.Root+apiManifest) || exists(j.Root+etcdManifest) {
+			j.addWiring("point kube-apiserver at keelson: "+k.describe(true).edits, k.wire, k.start)
+		}
+	case exists(j.Root + k0sKubeconfig):
+	case exists(j.Root + k3sData):
+		k := j.wired(false).distribution().(k3s)
+		if k3sNamesKeelson(root) {
+			return
+		}
+		if err := k.checkSettings(ctx); err != nil {
+			j.Notes = append(j.Notes, fmt.Sprintf("k3s is left alone: %v.", err))
+			return
+		}
+		j.addWiring("add "+k3sDropIn+", and restart k3s", k.wire, func(ctx context.Context) error {
+			if err := k.systemctl(ctx, "stop k3s"); err != nil {
+				return err
+			}
+			return k.start(ctx)
+		})
+	case j.Job == JobFound && len(j.Steps) > 0: // nobody can tell the distribution yet
+		j.add("prepare this machine for k3s and kubeadm", func(context.Context) error { return wireAll(j.wiringOf(true, true)) })
+	case j.Waiting:
+	case len(j.Steps) > 0 || len(j.missingWiring(ctx)) > 0:
+		j.add("prepare this machine for the cluster's k3s or kubeadm", func(ctx context.Context) error { return wireAll(j.missingWiring(ctx)) })
+	}
+}
+
+// addWiring starts the API only if it can become ready.
+func (j *Join) addWiring(text string, wire func() error, start func(context.Context) error) {
+	if j.Waiting {
+		start = func(context.Context) error { return wire() }
+	}
+	j.add(text, start)
+}
+
+// missingWiring returns what a machine without Kubernetes lacks. If the data cannot be read, that is the wiring of both distributions.
+func (j *Join) missingWiring(ctx context.Context) []func() error {
+	var onK3s, onKubeadm bool
+	err := j.connect(ctx, nil, func(ctx context.Context, s store) error {
+		count := func(prefix string) clientv3.Op {
+			return clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+		}
+		got, err := s.Txn(ctx).Then(count(k3sKeys), count(kubeadmKeys)).Commit()
+		if err == nil {
+			onK3s, onKubeadm = got.Responses[0].GetResponseRange().Count > 0, got.Responses[1].GetResponseRange().Count > 0
+		}
+		return err
+	})
+	return j.wiringOf(onK3s || err != nil, onKubeadm || err != nil)
+}
+
+func (j *Join) wiringOf(onK3s, onKubeadm bool) (missing []func() error) {
+	if onK3s && !exists(j.Root+k3sDropIn) {
+		missing = append(missing, j.wired(false).distribution().(k3s).wire)
+	}
+	if onKubeadm && !exists(j.Root+joinGuard) {
+		missing = append(missing, kubeadm{j.wired(true)}.wire)
+	}
+	return missing
+}
+
+func wireAll(missing []func() error) error {
+	for _, wire := range missing {
+		if err := wire(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wire points k3s at keelson from its next start on.
+func (k k3s) wire() error {
+	if err := write(k.Root+k3sDropIn, "# To undo this, run keelson migrate --back.\ndatastore-endpoint: "+endpoint+"\n"); err != nil {
+		return err
+	}
+	return k.extend(afterKeelson)
+}
+
+// wire points kube-apiserver at keelson, and retires etcd's pod. Neither needs to exist yet.
+func (k kubeadm) wire() error {
+	const guard = "kube-apiserver needs this file. Create it on another node only if that node's keelson has this cluster's data.\n"
+	if err := write(k.Root+joinGuard, guard); err != nil {
+		return err
+	}
+	if err := rename(k.Root+etcdManifest, k.Root+stoppedEtcd); err != nil {
+		return err
+	}
+	if manifest, _ := os.ReadFile(k.Root + apiManifest); isStray(manifest) {
+		if err := rename(k.Root+apiManifest, k.Root+stoppedAPI); err != nil {
+			return err
+		}
+	}
+	if exists(k.Root+apiManifest) || !exists(k.Root+stoppedAPI) {
+		return nil
+	}
+	return k.restoreManifest()
+}
