@@ -2,7 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -91,4 +95,21 @@ func Absolute(path string) string {
 		return abs
 	}
 	return path
+}
+
+// CheckAddresses finds settings that were copied from another node. It cannot check the ports, which may still be in use.
+func CheckAddresses(urls []string) error {
+	for _, url := range urls {
+		u, err := endpoint.ParseURL(url)
+		if err != nil || u.Network() != "tcp" {
+			continue
+		}
+		host, _, _ := net.SplitHostPort(u.Address)
+		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			return fmt.Errorf("this machine cannot listen on %s: %w", url, err)
+		}
+		_ = l.Close()
+	}
+	return nil
 }

@@ -51,6 +51,7 @@ func (r *Report) Judge() {
 	r.judgeClocks()
 	r.judgeSpace()
 	r.judgeProtection()
+	r.judgeLocations()
 	r.judgePurges()
 	r.judgeOrigin()
 	r.judgeBackups()

@@ -51,7 +51,8 @@ func Run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	ran, err := root.ExecuteContextC(ctx)
-	if ran == root && errors.Is(err, config.ErrUsage) && root.Flags().NArg() == 0 { // not a mistyped command
+	serves := ran == root && !root.Flags().Changed(checkFlag) && !root.Flags().Changed(printFlag)
+	if serves && errors.Is(err, config.ErrUsage) && root.Flags().NArg() == 0 { // not a mistyped command
 		serve.NoteBadSettings(ctx, args, environ, err)
 	}
 	return report(err, root.ErrOrStderr())
@@ -92,6 +93,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	var (
 		c           = config.New()
 		showVersion bool
+		showConfig  bool
 		helpAll     bool
 	)
 	root := &cobra.Command{
@@ -110,6 +112,12 @@ func newRoot(args, environ []string) *cobra.Command {
 			if showVersion {
 				return printVersion(cmd, isEtcd())
 			}
+			if cmd.Flags().Changed(checkFlag) {
+				return checkConfig(cmd, c, environ)
+			}
+			if showConfig {
+				return printConfig(cmd, c, environ)
+			}
 			typed := cmd.Flags().Changed("datastore")
 			if err := c.Load(cmd.Flags(), environ); err != nil {
 				return err
@@ -122,6 +130,8 @@ func newRoot(args, environ []string) *cobra.Command {
 	}
 	c.AddFlags(root.Flags())
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
+	root.Flags().String(checkFlag, "", "check this `file` in place of the service's configuration file, and exit")
+	root.Flags().BoolVar(&showConfig, printFlag, false, "print the service's configuration file with its generated settings")
 	root.Flags().BoolVar(&helpAll, "help-all", false, "list all server flags")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {

@@ -92,6 +92,10 @@ Other:
         print a summary
   --help-all
         print this text
+  --check-config file
+        check this file in place of the service's configuration file, and exit
+  --print-config
+        print the service's configuration file with its generated settings
   --version
         print the version
 

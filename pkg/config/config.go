@@ -157,6 +157,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	if !fs.Changed("config-file") {
 		c.ConfigFile = env.configFile()
 	}
+	c.ConfigFile = cmp.Or(c.ConfigFile, c.fileToRead(fs))
 	c.checkEnviron(fs, env)
 	var err error
 	if c.ConfigFile, _, err = userpath.Expand(c.ConfigFile, environ); err != nil {
@@ -164,13 +165,13 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	}
 	var file map[string]fileValue
 	if c.ConfigFile != "" {
-		if file, err = c.readFile(c.ConfigFile, fs); err != nil {
+		if file, err = c.readFile(c.fileToRead(fs), fs); err != nil {
 			return err
 		}
 	}
 	var errs []string
 	fs.VisitAll(func(f *pflag.Flag) {
-		if f.Changed || f.Name == "config-file" || f.Name == "help" || f.Name == "version" {
+		if f.Changed || !isSetting(f.Name) {
 			return
 		}
 		if v, ok := env.lookup(f.Name); ok {
@@ -179,7 +180,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 				errs = append(errs, fmt.Sprintf("%s=%q: %s", v.name, v.value, reason(err)))
 			}
 		} else if v, ok := file[f.Name]; ok {
-			c.origins[f.Name] = v.origin(c.ConfigFile, f.Name)
+			c.origins[f.Name] = v.origin(c.ConfigFile, c.fileToRead(fs), f.Name)
 			if err := fs.Set(f.Name, v.text); err != nil {
 				errs = append(errs, fmt.Sprintf("%s: %q: %s", c.origins[f.Name], v.text, reason(err)))
 			}

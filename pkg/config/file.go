@@ -27,15 +27,23 @@ type fileValue struct {
 	line int // 0 for a generated setting
 }
 
-// origin says where the value of the flag called name is written.
-func (v fileValue) origin(configFile, name string) string {
+// origin says where the value of the flag called name is written. path is the file that was read.
+func (v fileValue) origin(configFile, path, name string) string {
 	if v.line == 0 {
 		return generated.Path(configFile) + ": " + name
 	}
-	return fmt.Sprintf("%s, line %d: %s", configFile, v.line, name)
+	return fmt.Sprintf("%s, line %d: %s", path, v.line, name)
 }
 
-// readFile reads a configuration file together with its generated settings.
+// fileToRead returns the configuration file, or the candidate for it that keelson --check-config names.
+func (c *Config) fileToRead(fs *pflag.FlagSet) string {
+	if fs.Changed("check-config") {
+		return fs.Lookup("check-config").Value.String()
+	}
+	return c.ConfigFile
+}
+
+// readFile reads a file together with the generated settings of the configuration file.
 func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -45,7 +53,7 @@ func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue,
 	if err != nil {
 		return nil, err
 	}
-	settings, err := generated.Read(path)
+	settings, err := generated.Read(c.ConfigFile)
 	if err != nil {
 		return nil, Usagef("%s", err)
 	}
@@ -56,7 +64,7 @@ func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue,
 		case text == "":
 			delete(values, name)
 		case fs.Lookup(name) == nil:
-			return nil, Usagef("%s: %s", generated.Path(path), unknownKey(name, fs))
+			return nil, Usagef("%s: %s", generated.Path(c.ConfigFile), unknownKey(name, fs))
 		default:
 			values[name] = fileValue{text: text}
 		}
@@ -184,7 +192,12 @@ func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 
 func (f *fileParser) known(name string) bool {
 	name, _ = currentFlag(name, "", f.fs)
-	return f.fs.Lookup(name) != nil && name != "config-file" && name != "help" && name != "version"
+	return f.fs.Lookup(name) != nil && isSetting(name)
+}
+
+// isSetting reports whether a variable or the file can set a flag.
+func isSetting(name string) bool {
+	return !slices.Contains([]string{"config-file", "help", "version", "check-config", "print-config"}, name)
 }
 
 func (f *fileParser) addError(key *yaml.Node, err error) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
@@ -49,6 +50,9 @@ func rollBackTo(t *testing.T, earlier string) {
 	m.Run("etcdctl put b before")
 
 	m.Run(page.Take(t, "", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
+	testaid.Must(t, generated.Set(m.Path("/etc/keelson/keelson.yaml"), [][2]string{{"max-txn-ops", "500"}}))
+	m.Run("export KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml; " + page.Take(t, "", "settings=")) // no service is installed
+	m.Run("grep -x 'max-txn-ops: 500' /etc/keelson/keelson.yaml")
 	edit := page.Take(t, "", "sed ")
 	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
 		m.Run(edit)

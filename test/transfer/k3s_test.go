@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -57,7 +58,7 @@ func TestK3s(t *testing.T) {
 			k.failStart = true
 			k.shell(migrate+" --yes", false, old, "runs on "+old+" again")
 			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
-			k.shell("grep ^lazy-sync: /etc/keelson/keelson.yaml", old == "SQLite", "keelson", "")
+			k.shell("keelson --print-config | grep ^lazy-sync:", old == "SQLite", "keelson", "")
 			k.shell(migrate, true, "keelson", "already runs on keelson")
 			k.shell(status+" --timeout=1m --endpoints="+keelsonURL, true, "keelson", "No problem found")
 			k.shell("keelson snapshot status var/backups/log", true, "keelson", "imported data") // the first attempt began the backup
@@ -134,7 +135,7 @@ func (k *k3s) systemctl(args string) bool {
 		return k.service != nil
 	case "start keelson", "enable --now keelson":
 		if k.service == nil {
-			settings, err := os.ReadFile(k.path("/etc/keelson/keelson.yaml"))
+			settings, err := generated.Merge(k.path("/etc/keelson/keelson.yaml"))
 			testaid.Must(k.t, err)
 			k.write("/keelson.yaml", k.here(string(settings)))
 			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=",

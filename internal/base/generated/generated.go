@@ -12,6 +12,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -70,11 +71,13 @@ func ownValues(config []byte) map[string]string {
 	values, pairs := map[string]string{}, document.Content[0].Content
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1].ShortTag() != "!!null" {
-			values[strings.TrimPrefix(pairs[i].Value, "experimental-")] = flagText(pairs[i+1])
+			values[flagName(pairs[i])] = flagText(pairs[i+1])
 		}
 	}
 	return values
 }
+
+func flagName(key *yaml.Node) string { return strings.TrimPrefix(key.Value, "experimental-") }
 
 func flagText(node *yaml.Node) string {
 	if node.Kind == yaml.AliasNode {
@@ -85,6 +88,39 @@ func flagText(node *yaml.Node) string {
 		items = append(items, item.Value)
 	}
 	return node.Value + strings.Join(items, ",")
+}
+
+// Merge returns the content of configFile with its generated settings written into it.
+func Merge(configFile string) ([]byte, error) {
+	config, err := os.ReadFile(configFile)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := Read(configFile)
+	values := settings.InEffect(config)
+	if err != nil || len(values) == 0 {
+		return config, err
+	}
+	var document yaml.Node
+	if err := yaml.Unmarshal(config, &document); err != nil {
+		return nil, err
+	}
+	if len(document.Content) == 0 || document.Content[0].Kind != yaml.MappingNode { // it has no settings
+		document = yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{Kind: yaml.MappingNode}}}
+	}
+	var pairs []*yaml.Node
+	for pair := range slices.Chunk(document.Content[0].Content, 2) {
+		if _, replaced := values[flagName(pair[0])]; !replaced {
+			pairs = append(pairs, pair...)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if values[key] != "" {
+			pairs = append(pairs, &yaml.Node{Kind: yaml.ScalarNode, Value: key}, &yaml.Node{Kind: yaml.ScalarNode, Value: values[key]})
+		}
+	}
+	document.Content[0].Content = pairs
+	return yaml.Marshal(&document)
 }
 
 // Set durably adds keys and values, which override the current content of configFile.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
-	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
@@ -35,9 +33,10 @@ const (
 	configFile = configDir + "/keelson.yaml"
 )
 
-// packagedService stands in for packaging/keelson.yaml in a dry run before the installation.
+// packagedService stands in for packaging/keelson.yaml in a dry run before the installation. Its values give way to etcd's.
 var packagedService = installed.Service{Name: "keelson", User: "keelson", Systemd: true, Args: []string{
 	"--data-dir=/var/lib/keelson", "--listen-client-urls=" + cli.PackagedServer, "--snapshot-schedule=@daily", "--snapshot-dir=/var/backups/keelson",
+	"--listen-metrics-urls=http://127.0.0.1:2381",
 }}
 
 func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Duration) (*switchover.Machine, error) {
@@ -74,7 +73,11 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		Version: version.Version(), IsNode: isNode,
 		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
 		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
-		ConfigFile: flags.Config.ConfigFile, HasSetting: flags.Flags.Changed, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
+		ConfigFile: flags.Config.ConfigFile, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
+		HasSetting: func(name string) bool { return isChosen(flags, name) },
+		CheckBucket: func(ctx context.Context, added [][2]string, credentials, ca string) error {
+			return checkBucket(ctx, service, added, credentials, ca)
+		},
 		Revision: func(ctx context.Context) (int64, error) {
 			s, err := state(ctx)
 			if errors.Is(err, layout.ErrImporting) {
@@ -100,55 +103,16 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 	}, nil
 }
 
-func checkSettings(service *installed.Service, added [][2]string) error {
-	flags := cli.AddDataFlags(new(cobra.Command))
-	args := slices.Clone(service.Args)
-	for _, setting := range added {
-		args = append(args, "--"+setting[0]+"="+setting[1])
-	}
-	err := flags.Flags.Parse(config.Args(args, flags.Flags))
-	if err == nil {
-		err = flags.Config.Load(flags.Flags, service.Environ)
-	}
-	if server := flags.Config.Server; err == nil {
-		err = checkAddresses(slices.Concat(server.ListenClientURLs, server.ListenClientHTTPURLs, server.ListenMetricsURLs))
-	}
-	if err != nil {
-		return fmt.Errorf("keelson's settings do not suit a node of a cluster: %s", err.Error())
-	}
-	return nil
-}
-
-// checkAddresses finds settings that were copied from another node. It cannot check the ports, which etcd may still have.
-func checkAddresses(urls []string) error {
-	for _, url := range urls {
-		u, err := endpoint.ParseURL(url)
-		if err != nil || u.Network() != "tcp" {
-			continue
-		}
-		host, _, _ := net.SplitHostPort(u.Address)
-		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", net.JoinHostPort(host, "0"))
-		if err != nil {
-			return fmt.Errorf("this machine cannot listen on %s: %w", url, err)
-		}
-		_ = l.Close()
-	}
-	return nil
-}
-
 func hasUser(name string) bool {
 	_, err := user.Lookup(name)
 	return err == nil
 }
 
-func backupLocations(c embed.BackupConfig, dataDir string) (locations []string) {
-	isSet := func(value string) bool { return value != "" && value != "none" }
-	if isSet(c.Schedule) {
-		locations = append(locations, cmp.Or(c.Dir, filepath.Join(dataDir, layout.Snapshots)))
+func backupLocations(c embed.BackupConfig, dataDir string) (locations switchover.Backups) {
+	if c.Schedule != "" {
+		locations.Snapshots = cmp.Or(c.Dir, filepath.Join(dataDir, layout.Snapshots))
 	}
-	if isSet(c.Continuous) {
-		locations = append(locations, c.Continuous)
-	}
+	locations.Continuous = c.Continuous
 	return locations
 }
 

@@ -62,6 +62,9 @@ type clusterMove struct {
 	CopyRevision int64  // of this node's copy
 	Digest       string // of the export's revisions and leases
 
+	Full    bool   `json:",omitempty"` // etcd could not store the move's keys; see full.go
+	Follows string `json:",omitempty"` // the value that keyOpen has instead
+
 	MemberIDs map[string]uint64 // by peer URL, when this node finished; a node that is replaced never will
 
 	leads   bool         // this node was the leader of etcd at the fence

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
@@ -55,12 +56,12 @@ func (c cluster) prepareSteps() []Step {
 			{"export keelson's data to " + c.Old + ", and verify the copy", c.exportCopy},
 		}
 	}
-	return []Step{
+	return append(c.carrySteps(), []Step{
 		{"block writes to etcd", c.fenceEtcd},
 		{"stop " + c.distribution().describe(true).stops + ", and keep the old data as " + c.oldFiles()[0] + aside, c.stopEtcd},
 		{"import it into " + c.DataDir + ", and verify the copy", c.importCopy},
 		{"add the cluster's settings to " + generated.Path(c.ConfigFile) + ", and start keelson on etcd's peer port", c.startNode},
-	}
+	}...)
 }
 
 func (c cluster) finishSteps(onKeelson bool) []Step {
@@ -136,8 +137,8 @@ func (c cluster) fenceEtcd(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(status.Errors) < len(c.Members) {
-			return cmp.Or(raiseErr, fmt.Errorf("only %d of %d have", len(status.Errors), len(c.Members)))
+		if fences := strings.Count(strings.Join(status.Errors, " "), pb.AlarmType_CORRUPT.String()); fences < len(c.Members) {
+			return cmp.Or(raiseErr, fmt.Errorf("only %d of %d have", fences, len(c.Members)))
 		}
 		c.CopyRevision, c.leads = status.Header.Revision, status.Leader == status.Header.MemberId
 		return s.flush(ctx)
@@ -237,24 +238,23 @@ func (c cluster) act(ctx context.Context, next action, v view) error {
 				return err
 			}
 		}
-		_, err := s.Put(ctx, keyClosed, c.ID)
-		return err
+		return c.closeMove(ctx, s)
 	})
 }
 
 // startAPI lifts the fence while the API starts, because k3s starts etcd, and is not ready until it can write.
 func (c cluster) startAPI(ctx context.Context) error {
 	if c.OnKeelson {
-		if err := cmp.Or(c.systemctl(ctx, "start --no-block keelson"), remove(c.exportFile())); err != nil {
+		if err := c.systemctl(ctx, "start --no-block keelson"); err != nil {
+			return err
+		}
+		if err := remove(c.exportFile()); err != nil {
 			return err
 		}
 	}
 	lifted := make(chan error)
 	go func() {
-		lifted <- c.awaitStore(ctx, c.Timeout, "a majority of "+c.Datastore(c.OnKeelson)+"'s nodes", func(ctx context.Context, s store) error {
-			alarms, err := s.alarms(ctx)
-			return cmp.Or(err, s.clear(ctx, alarms...))
-		})
+		lifted <- c.awaitStore(ctx, c.Timeout, "a majority of "+c.Datastore(c.OnKeelson)+"'s nodes", c.unblock)
 	}()
 	err := c.distribution().start(ctx)
 	if liftErr := <-lifted; liftErr != nil {
@@ -271,7 +271,23 @@ func (c cluster) startAPI(ctx context.Context) error {
 		if c.MemberIDs, err = s.memberIDs(ctx); err != nil {
 			return err
 		}
+		if !c.Back && c.isFullEtcd(ctx, s) { // as it was before the attempt
+			_, err = s.Delete(ctx, keyPending+name)
+			return err
+		}
 		_, err = s.Txn(ctx).Then(clientv3.OpDelete(keyPending+name), clientv3.OpPut(keyStore+name, c.StoreID)).Commit()
 		return err
 	})
+}
+
+// unblock clears the migration's alarms. After the way back, etcd's own NOSPACE is about a database that was replaced.
+func (c cluster) unblock(ctx context.Context, s store) error {
+	alarms, err := s.alarms(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.clear(ctx, alarms...); err != nil || c.OnKeelson {
+		return err
+	}
+	return s.clearSpaceAlarms(ctx, func(m message) bool { return c.Back || m.isOurs() })
 }

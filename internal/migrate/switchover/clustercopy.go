@@ -46,7 +46,7 @@ func (c cluster) importCopy(ctx context.Context) error {
 	}
 	defer func() { _ = old.Close() }()
 	members, err := old.Members()
-	if err := cmp.Or(err, c.checkStopped(old.State(), members)); err != nil {
+	if err := cmp.Or(err, c.checkStopped(old.State(), members), c.checkServed(old.State().Revision)); err != nil {
 		return err
 	}
 	src := fencedSource{Source: old}
@@ -64,7 +64,10 @@ func (c cluster) importCopy(ctx context.Context) error {
 	}
 	c.Unserved = true
 	target, err := drivers.Directory(c.DataDir).Target(&config, true)
-	if err := cmp.Or(err, c.reach(stageBegun)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := c.reach(stageBegun); err != nil {
 		return err
 	}
 	if _, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), src, nil); err != nil {
@@ -122,6 +125,9 @@ func (c cluster) exportCopy(ctx context.Context) error {
 	if err := c.exec(ctx, []string{"keelson", "snapshot", "save", "--force", "--endpoints=" + c.socket(), file}); err != nil {
 		return err
 	}
+	if err := c.checkExport(ctx); err != nil {
+		return err
+	}
 	if err := copyIdentity(c.retiredDatabase(), file, "alarm"); err != nil {
 		return err
 	}
@@ -151,6 +157,9 @@ func (c cluster) leaveKeelson(ctx context.Context) error {
 		}
 	}
 	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
+		return err
+	}
+	if err := c.dropCarried(); err != nil {
 		return err
 	}
 	if err := c.dropSettings(keysOf(c.nodeSettings())); err != nil {

@@ -64,8 +64,11 @@ func (c cluster) healthyMembers(ctx context.Context) (members []member, self int
 		}
 		if slices.ContainsFunc(alarms.Alarms, func(a *pb.AlarmMember) bool { return alarm(a.MemberID).isOurs() }) {
 			return errors.New("a migration has not finished on another node: keelson status names it")
-		} else if len(alarms.Alarms) > 0 {
-			return fmt.Errorf("it has the alarm %s", alarms.Alarms[0].Alarm)
+		}
+		for _, a := range alarms.Alarms {
+			if c.OnKeelson || a.Alarm != pb.AlarmType_NOSPACE { // see full.go
+				return fmt.Errorf("it has the alarm %s", a.Alarm)
+			}
 		}
 		list, err := s.MemberList(ctx)
 		if err == nil {
@@ -156,7 +159,7 @@ func (c cluster) checkStored(ctx context.Context) error {
 	if _, err := etcdState(ctx, c.retiredDatabase()); err != nil {
 		return ErrLayout.Errorf("cannot read etcd's old data: %w", err)
 	}
-	return cmp.Or(c.checkPeers(ctx, runsKeelson), c.distribution().checkBack(ctx), durable.CheckRoom(c.Old, 2*c.Bytes, 0))
+	return cmp.Or(c.checkPeers(ctx, runsKeelson), c.distribution().checkBack(ctx), c.checkEtcdRoom(ctx), durable.CheckRoom(c.Old, 2*c.Bytes, 0))
 }
 
 // checkUntouched fails if the machine may have served a datastore that the journal takes for stopped.

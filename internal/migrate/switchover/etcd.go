@@ -57,6 +57,9 @@ func (p *Plan) exportToEtcd(ctx context.Context) error {
 	if err := p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=" + file}); err != nil {
 		return err
 	}
+	if err := p.checkExport(ctx); err != nil {
+		return err
+	}
 	if err := copyIdentity(filepath.Join(p.Old, etcddir.Database), file); err != nil {
 		return err
 	}

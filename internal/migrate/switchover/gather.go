@@ -29,14 +29,25 @@ func (c cluster) gather(ctx context.Context, announce func(string)) error {
 		return err
 	}
 	ticket, own := rand.Text(), keyReady+c.Members[c.Self].Name
+	c.Full, c.Follows = false, ""
 	var lease clientv3.LeaseID
 	defer func() {
 		_ = c.withStore(context.WithoutCancel(ctx), c.OnKeelson, func(ctx context.Context, s store) error {
+			if !c.Full && c.isFullEtcd(ctx, s) {
+				_ = s.clearSpaceAlarms(ctx, message.isOurs) // a command that still waits posts its own again
+			}
 			_, err := s.Revoke(ctx, lease) // otherwise it expires
 			return err
 		})
 	}()
 	var told string
+	tell := func(err error) error {
+		if err != nil && err.Error() != told {
+			told = err.Error()
+			announce("  " + told)
+		}
+		return err
+	}
 	err = c.awaitStore(ctx, c.Timeout, "the other nodes", func(ctx context.Context, s store) error {
 		keys, _, err := s.read(ctx)
 		if err != nil {
@@ -45,6 +56,9 @@ func (c cluster) gather(ctx context.Context, announce func(string)) error {
 		if strings.Contains(keys[keyOpen], ticket) {
 			c.ID = keys[keyOpen]
 			return nil
+		}
+		if c.isFullEtcd(ctx, s) {
+			return tell(c.meetWhileFull(ctx, s, ticket, terms))
 		}
 		if offer := ticket + " " + terms; keys[own] != offer {
 			keys[own] = offer
@@ -59,11 +73,7 @@ func (c cluster) gather(ctx context.Context, announce func(string)) error {
 		if err == nil {
 			return c.open(ctx, s, id, keys)
 		}
-		if err.Error() != told {
-			told = err.Error()
-			announce("  " + told)
-		}
-		return err
+		return tell(err)
 	})
 	return advice.Tag(err, ErrAbsent)
 }
@@ -127,6 +137,9 @@ func (c cluster) open(ctx context.Context, s store, id string, offers map[string
 // confirm returns when every node has the move in its journal.
 func (c cluster) confirm(ctx context.Context) error {
 	return c.awaitStore(ctx, answerTimeout, "the other nodes", func(ctx context.Context, s store) error {
+		if c.Full {
+			return c.echo(ctx, s, kindConfirm, c.ID, "this command has stopped")
+		}
 		keys, _, err := s.read(ctx)
 		if own := keyPending + c.Members[c.Self].Name; err == nil && keys[own] != c.ID {
 			keys[own] = c.ID

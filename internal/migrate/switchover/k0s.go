@@ -89,6 +89,13 @@ func (k k0s) inspect(ctx context.Context) error {
 	return err
 }
 
+// etcdOptions reads the journal, from which the way back restores spec.storage.
+func (k k0s) etcdOptions(context.Context) (options, string, error) {
+	etcd := at(parse(k.EtcdYAML), "etcd")
+	all := options{}.withMapping(k.K0s, at(etcd, "extraArgs"))
+	return append(all, parseArguments(k.K0s, texts(at(etcd, "rawArgs")))...), "etcd.extraArgs of EtcdYAML in " + JournalFile, nil
+}
+
 func (k k0s) isDetached() bool {
 	text, _ := k.config() // start reports an error
 	return !namesKeelson.MatchString(text)

@@ -3,7 +3,6 @@ package switchover
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,18 +20,6 @@ const (
 	k3sUnit       = "/etc/systemd/system/k3s.service"
 	k3sFinalizer  = "wrangler.cattle.io/managed-etcd-controller"
 )
-
-// k3sCustom matches the flags, keys and variables that move k3s's files, or that compete with the
-// drop-in file.
-var k3sCustom = regexp.MustCompile(`(?m)^(?:[^#\n]*?[\s'"={,])?(` +
-	`(?:--)?(?:datastore-\w+|etcd-servers[\w-]*|disable-etcd)|--(?:data-dir|config|server)|-[cds]|data-dir:|server:|` +
-	`K3S_(?:DATASTORE_\w+|DATA_DIR|CONFIG_FILE|URL))(?:[\s'"=:]|$)`)
-
-// k3sDefault matches such settings with their default values, which installers spell out.
-var k3sDefault = regexp.MustCompile(`[\w-]+['"]?[ =:]+(""|''|['"]?(/var/lib/rancher/k3s/?|` + k3sConfig + `)(['"\s]|$))`)
-
-// k3sJoin matches the setting that names another server. With a datastore endpoint, it does not select etcd.
-var k3sJoin = regexp.MustCompile(`(?m)(^|[\s'"={,])(--server|-s|server:|K3S_URL)([\s'"=]|$)`)
 
 // namesKeelson matches a setting that names keelson's socket.
 var namesKeelson = regexp.MustCompile(`(?m)^[^#\n]*` + endpoint)
@@ -62,55 +49,7 @@ func (k k3s) inspect(ctx context.Context) error {
 	if k.Etcd = exists(filepath.Join(k.Old, etcddir.Log)); !k.Etcd {
 		k.Old = k.Root + k3sData + "/state.db"
 	}
-	if err := k.checkSettings(ctx); err != nil || !k.Etcd {
-		return err
-	}
-	settings, err := k.settings(ctx)
-	k.Notes = append(k.Notes, k3sSnapshotNote(settings))
-	return err
-}
-
-// settings returns the text of each source of k3s's settings.
-func (k k3s) settings(ctx context.Context) (map[string]string, error) {
-	service, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart,Environment", "k3s")
-	if err != nil {
-		return nil, err
-	}
-	settings := map[string]string{"k3s.service": service}
-	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*.y*ml", k3sUnit + ".env", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
-		files, _ := filepath.Glob(k.Root + pattern)
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				return nil, err
-			}
-			settings[file] = string(text)
-		}
-	}
-	return settings, nil
-}
-
-// checkSettings checks that only the drop-in file decides which datastore k3s uses.
-func (k k3s) checkSettings(ctx context.Context) error {
-	settings, err := k.settings(ctx)
-	if err != nil {
-		return err
-	}
-	if k.OnKeelson {
-		delete(settings, k.Root+k3sDropIn)
-	}
-	for file, text := range settings {
-		if namesKeelson.MatchString(text) {
-			return ErrEndpoint.Errorf("%s points k3s at keelson", file)
-		}
-		if k.Cluster != nil {
-			text = k3sJoin.ReplaceAllString(text, "$1$3")
-		}
-		if found := k3sCustom.FindStringSubmatch(k3sDefault.ReplaceAllString(text, " $3")); found != nil {
-			return ErrLayout.Errorf("%s sets %q, so k3s may not use its default datastore", file, found[1])
-		}
-	}
-	return nil
+	return k.checkSettings(ctx)
 }
 
 func (k k3s) checkUnswitched(ctx context.Context) error {
@@ -155,9 +94,9 @@ func (k k3s) removeFinalizers(ctx context.Context) error {
 	return err
 }
 
-func (k3s) localEtcd() etcdTLS {
+func (k k3s) localEtcd() etcdTLS {
 	return etcdTLS{
-		Endpoint: etcdEndpoint, CA: k3sEtcdTLS + "server-ca.crt", Cert: k3sEtcdTLS + "client.crt", Key: k3sEtcdTLS + "client.key",
+		Endpoint: k.etcdEndpoint(), CA: k3sEtcdTLS + "server-ca.crt", Cert: k3sEtcdTLS + "client.crt", Key: k3sEtcdTLS + "client.key",
 		PeerCA: k3sEtcdTLS + "peer-ca.crt", Secret: k3sEtcdTLS + "peer-ca.key",
 	}
 }

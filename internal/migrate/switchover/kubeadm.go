@@ -30,9 +30,8 @@ const (
 )
 
 var (
-	etcdFlag   = regexp.MustCompile(`^--etcd-(servers|servers-overrides|cafile|certfile|keyfile)=`)
-	localEtcd  = regexp.MustCompile(`^--etcd-servers=https://(127\.0\.0\.1|\[::1\]):2379$`)
-	customEtcd = regexp.MustCompile(`(?m)^[^#\n]*(--wal-dir|--config-file)`)
+	etcdFlag  = regexp.MustCompile(`^--etcd-(servers|servers-overrides|cafile|certfile|keyfile)=`)
+	localEtcd = regexp.MustCompile(`^--etcd-servers=https://(127\.0\.0\.1|\[::1\]):2379$`)
 )
 
 type kubeadm struct{ *Plan }
@@ -63,7 +62,9 @@ func (k kubeadm) inspect(ctx context.Context) error {
 		}
 	}
 	dir := at(parse(string(etcd)), "spec", "volumes", "etcd-data", "hostPath", "path").Value
-	if dir == "" || !localEtcd.MatchString(strings.Join(servers, " ")) || customEtcd.Match(etcd) || at(config, "etcd", "local").IsZero() {
+	flags := k.podFlags(etcdManifest, "etcd")
+	custom := flags["wal-dir"] != "" || flags["config-file"] != ""
+	if dir == "" || !localEtcd.MatchString(strings.Join(servers, " ")) || custom || at(config, "etcd", "local").IsZero() {
 		return ErrLayout.Errorf("kube-apiserver does not use just the local etcd as kubeadm sets it up")
 	}
 	k.Etcd, k.Old = true, k.Root+dir
@@ -87,11 +88,30 @@ func (k kubeadm) localEtcd() etcdTLS {
 func (k kubeadm) podFlags(manifest, container string) map[string]string {
 	text, _ := os.ReadFile(k.Root + manifest)
 	flags := map[string]string{}
-	for _, arg := range at(parse(string(text)), "spec", "containers", container, "command").Content {
-		name, value, _ := strings.Cut(strings.TrimPrefix(arg.Value, "--"), "=")
-		flags[name] = value
+	for _, o := range podOptions(manifest, text, container) {
+		flags[o.name] = o.value
 	}
 	return flags
+}
+
+// podOptions returns the flags of a container, after any of etcd's variables.
+func podOptions(source string, manifest []byte, name string) (all options) {
+	container := at(parse(string(manifest)), "spec", "containers", name)
+	for _, variable := range at(container, "env").Content {
+		if flag, found := variableFlag(at(variable, "name").Value, "ETCD_"); found {
+			all = append(all, option{source, flag, at(variable, "value").Value})
+		}
+	}
+	return append(all, parseArguments(source, append(texts(at(container, "command")), texts(at(container, "args"))...))...)
+}
+
+func (k kubeadm) etcdOptions(context.Context) (options, string, error) {
+	file := etcdManifest
+	if !exists(k.Root + file) {
+		file = stoppedEtcd
+	}
+	text, err := os.ReadFile(k.Root + file)
+	return podOptions(file, text, "etcd"), "etcd's flags in " + file, err
 }
 
 func (k kubeadm) checkUnswitched(context.Context) error {
@@ -194,6 +214,9 @@ func (k kubeadm) updateConfig(ctx context.Context) error {
 	config, err := k.config(ctx)
 	if err != nil {
 		return err
+	}
+	if !k.OnKeelson && !at(config, "etcd", "local").IsZero() { // it was never changed, and a full etcd would refuse the write
+		return nil
 	}
 	section := k.EtcdYAML
 	if k.OnKeelson {

@@ -10,11 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
-	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -40,25 +36,6 @@ func TestFinalizerIsRemoved(t *testing.T) {
 	m.migrate(true)
 	if got, _ := json.Marshal(patches); string(got) != `[{"metadata":{"finalizers":["other"],"resourceVersion":"5"}}]` {
 		t.Errorf("got %s", got)
-	}
-}
-
-// TestSnapshotSettingsAreNamed also checks that a server accepts the settings in the plan.
-func TestSnapshotSettingsAreNamed(t *testing.T) {
-	m := newMachine(t, k3sEtcd, newSnapshot(t))
-	m.write(k3sConfig, "etcd-s3: true\r\netcd-s3-bucket: 'offsite'\r\n#etcd-s3-region: old\r\netcd-s3-folder: shop # ours\r\n"+
-		"etcd-s3-secret-key: hunter2\r\netcd-snapshot-retention: 3\r\netcd-snapshot-schedule-cron: \"0 */6 * * *\"\r\n")
-	m.unit += " --etcd-s3-insecure --etcd-s3-endpoint s3.test:9000 --etcd-snapshot-retention=9"
-	note := m.plan(true).Notes[0]
-	heading, settings, _ := strings.Cut(note, "\n")
-	m.write("/advised.yaml", settings)
-	c, flags := config.New(), pflag.NewFlagSet("", pflag.ContinueOnError)
-	c.AddFlags(flags)
-	testaid.Must(t, c.Load(flags, []string{"KEELSON_CONFIG_FILE=" + m.Root + "/advised.yaml"}))
-	b := c.Server.Backup
-	got := strings.Join([]string{b.Schedule, b.Retention, b.S3Endpoint, b.S3Region, b.Dir}, "|")
-	if !strings.HasPrefix(got, "0 */6 * * *|9|http://s3.test:9000||s3://offsite/shop/keelson-") || !strings.Contains(heading, "S3 will stop") || strings.Contains(note, "hunter2") {
-		t.Errorf("got %s from:\n%s", got, note)
 	}
 }
 

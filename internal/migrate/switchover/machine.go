@@ -20,6 +20,9 @@ const (
 	endpoint  = "unix://" + socketDir + "/keelson.sock"
 )
 
+// Backups are the locations of keelson's backups. One that is off is empty.
+type Backups struct{ Snapshots, Continuous string }
+
 // Machine is the host, with its keelson service.
 type Machine struct {
 	Root    string // a prefix of the well-known paths, for tests
@@ -30,16 +33,19 @@ type Machine struct {
 	IsNode  bool          // the service has the settings of a cluster
 	Timeout time.Duration // for a component to start or stop
 
-	Backups    []string // the locations of keelson's backups
-	ConfigFile string   // keelson's; empty if the service has none
-	// HasSetting reports whether the operator has given the service this flag, in any way.
+	Backups    Backups
+	ConfigFile string // keelson's; empty if the service has none
+	// HasSetting reports whether the operator has given the service this flag, in any way. The package's values do not count.
 	HasSetting func(name string) bool
 	// CheckSettings fails if the service could not start with these further settings.
 	CheckSettings func(added [][2]string) error
+	// CheckBucket fails if the service could not list its snapshots with these further settings. Unless they are empty,
+	// credentials and ca stand for files that are not written yet.
+	CheckBucket func(ctx context.Context, added [][2]string, credentials, ca string) error
 	// HasUser reports whether the machine has an account with this name.
 	HasUser func(name string) bool
 
-	// Exec runs systemctl, chown, crictl or a keelson command, and returns its output.
+	// Exec runs systemctl, chown, install, crictl or a keelson command, and returns its output.
 	Exec func(ctx context.Context, args ...string) (string, error)
 	// API sends a request to Kubernetes. If server is set, it replaces the URL in the kubeconfig.
 	API func(ctx context.Context, kubeconfig, server, method, path string, body any) (map[string]any, error)

@@ -94,6 +94,8 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 		Revision: func(context.Context) (int64, error) { return int64(len(m.load(keelson))), nil }}
 	m.ConfigFile = root + keelsonConfig
 	m.HasSetting = func(name string) bool { return strings.Contains(m.read(keelsonConfig), "\n"+name+": ") }
+	m.CheckSettings = m.checkSettings
+	m.CheckBucket = func(context.Context, [][2]string, string, string) error { return nil }
 	m.HasUser = func(string) bool { return true }
 	m.write(keelsonConfig, "data-dir: "+keelson+"\n")
 	m.IsBlank = func(context.Context) bool { return false }

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // The errors of NewPlan and Run.
@@ -91,7 +90,7 @@ func NewPlan(ctx context.Context, m *Machine, toKeelson bool) (*Plan, error) {
 	if old := p.oldFiles()[0] + aside; p.Etcd && !exists(old) {
 		return p, ErrLayout.Errorf("%s is missing", old)
 	}
-	return p, durable.CheckRoom(filepath.Dir(p.oldFiles()[0]), 2*p.Bytes, 0)
+	return p, cmp.Or(p.checkEtcdRoom(ctx), durable.CheckRoom(filepath.Dir(p.oldFiles()[0]), 2*p.Bytes, 0))
 }
 
 // detect returns a new journal for the distribution on this machine.
@@ -132,7 +131,6 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	p.Notes = append(p.Notes, p.backupNote())
 	p.measure()
 	if p.Bytes == 0 || p.Etcd && !etcddir.Is(p.Old) {
 		return ErrLayout.Errorf("%s has no data of %s", p.Old, p.Datastore(false))
@@ -145,8 +143,11 @@ func (p *Plan) checkForward(ctx context.Context) (err error) {
 	if err := p.checkTarget(ctx); err != nil {
 		return err
 	}
-	if p.Quota > 0 && 2*p.Bytes > p.Quota { // half-empty pages can double the size
-		return ErrQuota.Errorf("the data may need %s, and keelson's quota is %s", printable.Bytes(2*p.Bytes), printable.Bytes(p.Quota))
+	if err := p.noteServed(ctx); err != nil {
+		return err
+	}
+	if err := p.planCarry(ctx); err != nil {
+		return err
 	}
 	// A rollback needs room for an export, perhaps on the same disk.
 	return cmp.Or(durable.CheckRoom(p.DataDir, 3*p.Bytes, 0), durable.CheckRoom(p.Old, p.Bytes, 0))

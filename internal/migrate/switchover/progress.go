@@ -40,7 +40,7 @@ func ReadProgress(ctx context.Context, root fs.FS, serving bool) (*Progress, err
 	case j.OnKeelson, serving:
 		return nil, nil
 	}
-	for _, d := range []distribution{kubeadm{c.Plan}, k3s{}} {
+	for _, d := range []distribution{kubeadm{c.Plan}, k3s{unit{Plan: c.Plan}}} {
 		etcd := d.localEtcd()
 		if _, err := fs.Stat(root, strings.TrimPrefix(etcd.Key, "/")); err == nil {
 			return c.gathering(ctx, &etcd), nil

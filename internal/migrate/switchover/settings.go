@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -82,7 +81,16 @@ func rewrite(path, text string) error {
 		return err
 	}
 	owner, next := info.Sys().(*syscall.Stat_t), path+".new"
-	if err := errors.Join(write(next, text), os.Chown(next, int(owner.Uid), int(owner.Gid)), os.Chmod(next, info.Mode()), durable.Sync(next)); err != nil {
+	if err := write(next, text); err != nil {
+		return err
+	}
+	if err := os.Chown(next, int(owner.Uid), int(owner.Gid)); err != nil {
+		return err
+	}
+	if err := os.Chmod(next, info.Mode()); err != nil {
+		return err
+	}
+	if err := durable.Sync(next); err != nil {
 		return err
 	}
 	return rename(next, path)

@@ -189,7 +189,7 @@ func (c cluster) observe(ctx context.Context) (v view, _ error) {
 			return err
 		}
 		v = view{alarms: alarms, revision: revision, closed: keys[keyClosed] == c.ID}
-		v.open = keys[keyOpen] == c.ID && !v.closed
+		v.open = c.isOpen(keys)
 		return nil
 	})
 	peers, probeErr := c.probePeers(ctx)

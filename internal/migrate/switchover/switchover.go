@@ -52,6 +52,9 @@ type journal struct {
 	// Copied has the revision of the import, and that of each export since. See checkResume.
 	Copied []int64 `json:",omitempty"`
 
+	Served  int64   `json:",omitempty"` // a revision that the API had before the migration
+	Carried carried `json:",omitzero"`
+
 	Cluster       *clusterMove `json:",omitempty"` // nil for a single control plane node
 	AbandonedNode uint64       `json:",omitempty"` // the ID of the node left in keelson, which a new migration may replace
 	Unserved      bool         `json:",omitempty"` // unless OnKeelson is set, no API has used that node
@@ -63,6 +66,8 @@ type distribution interface {
 	describe(toKeelson bool) description
 	// inspect describes the old datastore in the journal, or returns ErrLayout.
 	inspect(ctx context.Context) error
+	// etcdOptions returns the settings that etcd has, or would start with, and where to change them for the way back.
+	etcdOptions(ctx context.Context) (all options, where string, err error)
 	// localEtcd says how to reach this node's etcd member while the API runs on it.
 	localEtcd() etcdTLS
 	// isDetached reports whether the API is set up for the old datastore, although keelson has the data.
@@ -109,7 +114,7 @@ func (p *Plan) steps(toKeelson bool) (steps []Step) {
 		enable = Step{"disable keelson, and keep its data", p.disableKeelson}
 	}
 	if p.toKeelson && toKeelson && !p.OnKeelson {
-		steps = p.settingSteps()
+		steps = append(p.settingSteps(), p.carrySteps()...)
 	}
 	if p.OnKeelson != toKeelson {
 		steps = append(steps, Step{"stop " + d.stops, p.stop}, transfer)
@@ -152,7 +157,11 @@ func (p *Plan) move(ctx context.Context, toKeelson bool, announce func(string)) 
 	if err := runSteps(ctx, p.steps(toKeelson), announce); err != nil {
 		return err
 	}
-	return p.record(toKeelson, false)
+	if err := p.record(toKeelson, false); err != nil || toKeelson {
+		return err
+	}
+	_ = p.dropCarried() // leftovers count as the operator's settings, which is no reason to undo the move
+	return nil
 }
 
 func runSteps(ctx context.Context, steps []Step, announce func(string)) error {
@@ -193,6 +202,9 @@ func (p *Plan) importData(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := p.checkServed(old.Revision); err != nil {
+		return err
+	}
 	p.Copied = []int64{old.Revision}
 	if err := p.replaceData(ctx); err != nil {
 		return err
@@ -228,7 +240,10 @@ func (p *Plan) replaceData(ctx context.Context) error {
 		return err
 	}
 	seed := continuous.Seed{Data: strings.TrimSpace(p.StoreID), Imported: true}
-	return errors.Join(seed.Save(p.DataDir), write(filepath.Join(p.DataDir, layout.BackupID), p.StoreID))
+	if err := seed.Save(p.DataDir); err != nil {
+		return err
+	}
+	return write(filepath.Join(p.DataDir, layout.BackupID), p.StoreID)
 }
 
 func (p *Plan) keepData(revision int64) {
@@ -323,12 +338,16 @@ func (p *Plan) retireOld() error {
 	return errors.Join(os.Symlink(tombstone, files[0]), durable.Sync(filepath.Dir(files[0])))
 }
 
-func (p *Plan) restoreOld() (err error) {
+func (p *Plan) restoreOld() error {
 	if p.retired() {
-		err = remove(p.oldFiles()[0])
+		if err := remove(p.oldFiles()[0]); err != nil {
+			return err
+		}
 	}
 	for _, file := range slices.Backward(p.oldFiles()) { // without its WAL, the database would show an older revision
-		err = errors.Join(err, rename(file+aside, file))
+		if err := rename(file+aside, file); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

@@ -170,7 +170,19 @@ func TestRefusals(t *testing.T) {
 		"below the default directory": {sqlite, file(k3sConfig, "data-dir: /var/lib/rancher/k3s/2"), layout},
 		"endpoint on the next line":   {sqlite, file(k3sConfig, "datastore-endpoint:\n  mysql://"), layout},
 		"a default and an endpoint":   {sqlite, func(m *machine) { m.unit += " -d /var/lib/rancher/k3s --datastore-endpoint=x" }, layout},
-		"keelson's endpoint":          {sqlite, file(k3sConfig, ownEndpoint), switchover.ErrEndpoint},
+		"a quoted key":                {sqlite, file(k3sConfig, `"data-dir" : /k3s`), layout},
+		"a byte order mark":           {sqlite, file(k3sConfig, "\ufeffdata-dir: /k3s"), layout},
+		"an alias":                    {sqlite, file(k3sConfig, "a: &d /k3s\ndata-dir: *d"), layout},
+		"invalid YAML":                {sqlite, file(k3sConfig, "{"), layout},
+		"no etcd on this server":      {k3sEtcd, file(k3sConfig, "disable-etcd: true"), layout},
+		"etcd's own directory":        {k3sEtcd, file(k3sConfig, "etcd-arg: [data-dir=/fast]"), layout},
+		"the API's own etcd":          {k3sEtcd, file(k3sConfig, "kube-apiserver-arg: etcd-servers=x"), layout},
+		"a variable of the unit":      {sqlite, func(m *machine) { m.unit += "\nEnvironment=A=b \"K3S_DATA_DIR=/k 3s\"" }, layout},
+		"flags in a variable": {sqlite, func(m *machine) {
+			m.unit += " $FLAGS\nEnvironmentFiles=/own (ignore_errors=no)"
+			m.write("/own", "FLAGS='--data-dir /k3s'")
+		}, layout},
+		"keelson's endpoint": {sqlite, file(k3sConfig, ownEndpoint), switchover.ErrEndpoint},
 		"another cluster after the way back": {sqlite, func(m *machine) {
 			m.migrate(true)
 			m.migrate(false)
@@ -187,7 +199,10 @@ func TestRefusals(t *testing.T) {
 		"joined server":    {k3sEtcd, file(k3sConfig, "server: https://a:6443"), layout},
 		"leftover":         {sqlite, file(sqlite+"-wal.before-keelson", "x"), nil},
 		"keelson has data": {sqlite, func(m *machine) { m.store(keelson, "other") }, switchover.ErrOccupied},
-		"quota":            {kubeadm, func(m *machine) { m.Quota = 1000 }, switchover.ErrQuota},
+		"quota": {kubeadm, func(m *machine) {
+			m.Quota = 1000
+			m.write(keelsonConfig, "\nquota-backend-bytes: 1000")
+		}, switchover.ErrQuota},
 		"another store's backups": {sqlite, func(m *machine) {
 			m.CheckBackups = func(context.Context, string) error { return switchover.ErrBackups }
 		}, switchover.ErrBackups},
@@ -242,7 +257,8 @@ func TestReinstalled(t *testing.T) {
 func TestExplicitDefaults(t *testing.T) {
 	m := newMachine(t, sqlite, nil)
 	m.unit += " --data-dir /var/lib/rancher/k3s --config=/etc/rancher/k3s/config.yaml"
-	m.write(k3sConfig, "data-dir: '/var/lib/rancher/k3s/'\r\ndatastore-endpoint: \"\"\r\n")
+	m.write(k3sConfig, "data-dir: '/var/lib/rancher/k3s/'\r\ndatastore-endpoint: \"\"\r\ndisable-etcd: false\r\n")
+	m.unit += " --kubelet-arg --config=/kubelet.yaml"
 	m.migrate(true)
 }
 

@@ -1,0 +1,121 @@
+package cmd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+
+	"github.com/sirupsen/logrus"
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/listen"
+)
+
+// These flags inspect the configuration, and start no server.
+const (
+	checkFlag = "check-config" // config.Read reads this file in place of the configuration file
+	printFlag = "print-config"
+)
+
+// checkConfig judges a file as if the installed service restarted with it.
+func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
+	if candidate, _ := cmd.Flags().GetString(checkFlag); candidate == "" {
+		return config.Usagef("--%s is empty: name the file", checkFlag)
+	}
+	service, environ, _ := (&cli.DataFlags{Config: c, Flags: cmd.Flags()}).FindService(environ) // its current file may be invalid
+	if service != nil {
+		if err := cli.ExportVariables(service); err != nil {
+			return err
+		}
+	}
+	if err := c.Load(cmd.Flags(), environ); err != nil {
+		return err
+	}
+	s := &c.Server
+	err := errors.Join(
+		cli.CheckAddresses(slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
+		checkSecrets(s), checkAccounts(s), checkSameData(cmd, c, environ))
+	if err != nil {
+		return config.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
+	}
+	for _, warning := range c.Warnings {
+		cli.Warnf(cmd, "%s", warning)
+	}
+	cli.Printf(cmd, "The configuration is valid.")
+	return nil
+}
+
+// checkSecrets reads the files that a server opens only after it has validated its settings.
+func checkSecrets(s *embed.Config) error {
+	peer := s.Cluster.PeerTLS
+	for _, files := range []listen.TLSFiles{
+		{CertFile: s.TLS.CertFile, KeyFile: s.TLS.KeyFile, TrustedCAFile: s.TLS.TrustedCAFile, CRLFile: s.TLS.CRLFile},
+		{CertFile: peer.CertFile, KeyFile: peer.KeyFile, TrustedCAFile: peer.TrustedCAFile, CRLFile: peer.CRLFile, Peers: true},
+	} {
+		if files.CertFile == "" {
+			continue
+		}
+		if _, err := listen.LoadCerts(files, logrus.NewEntry(logrus.StandardLogger())); err != nil {
+			return err
+		}
+	}
+	if s.Cluster.TokenFile == "" {
+		return nil
+	}
+	content, err := os.ReadFile(s.Cluster.TokenFile)
+	if err == nil {
+		_, err = jointoken.Parse(content)
+	}
+	if err != nil {
+		return fmt.Errorf("--token-file: %w", err)
+	}
+	return nil
+}
+
+func checkAccounts(s *embed.Config) error {
+	isName := func(account string) bool { return strings.Trim(account, "0123456789") != "" }
+	if _, err := user.LookupGroup(s.SocketGroup); isName(s.SocketGroup) && err != nil {
+		return fmt.Errorf("--unix-socket-group: %w", err)
+	}
+	if _, err := user.Lookup(s.SocketUser); isName(s.SocketUser) && err != nil {
+		return fmt.Errorf("--unix-socket-user: %w", err)
+	}
+	return nil
+}
+
+// checkSameData finds a file with which the server would leave its data behind, and start empty.
+func checkSameData(cmd *cobra.Command, c *config.Config, environ []string) error {
+	current := cli.AddDataFlags(new(cobra.Command))
+	data, _ := current.Location(cmd, append(slices.Clip(environ), config.EnvPrefix+"CONFIG_FILE="+c.ConfigFile)) // none if it is invalid
+	next, _, err := c.Server.Data()
+	if dir := data.Directory(); dir != "" && next != "" && layout.Inspect(dir).Database && !layout.Inspect(next).Database {
+		return fmt.Errorf("the data is in %s, and %s has none: correct data-dir, or move the data first", dir, next)
+	}
+	return err
+}
+
+// printConfig prints one file that means the same as the configuration file and its generated settings.
+func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
+	_, environ, _ = (&cli.DataFlags{Config: c, Flags: cmd.Flags()}).FindService(environ) // Read reports invalid settings
+	if err := c.Read(cmd.Flags(), environ); err != nil {
+		return err
+	}
+	if c.ConfigFile == "" {
+		return config.Usagef("no keelson service with a configuration file is installed: add --config-file")
+	}
+	text, err := generated.Merge(c.ConfigFile)
+	if err != nil {
+		return err
+	}
+	_, err = cmd.OutOrStdout().Write(text)
+	return err
+}

@@ -1,0 +1,64 @@
+package cmd_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/fstest"
+
+	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cluster/jointoken"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+)
+
+// TestCheckConfig checks files for a running node. It is not parallel, since it replaces installed.Root.
+func TestCheckConfig(t *testing.T) {
+	dir, candidate := testaid.ShortDir(t), filepath.Join(t.TempDir(), "source")
+	write := func(path, text string) { testaid.Must(t, os.WriteFile(path, []byte(text), 0o600)) }
+	file, socket := dir+"/keelson.yaml", "listen-client-urls: unix://"+dir+"/k.sock\n"
+	template := socket + "data-dir: " + dir + "/data\n"
+	write(file, template)
+	write(dir+"/token", jointoken.New())
+	testaid.Must(t, generated.Set(file, [][2]string{
+		{"listen-peer-urls", "unixs://" + dir + "/peer"}, {"token-file", dir + "/token"},
+	}))
+	machine := installed.Root
+	t.Cleanup(func() { installed.Root = machine })
+	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("ExecStart=keelson --config-file=" + file)}}
+	clitest.StartProcess(t, dir, nil, "--config-file="+file).Says(clitest.Ready)
+	before, _ := filepath.Glob(dir + "/*")
+
+	check := func(text string, code int, want string) {
+		t.Helper()
+		write(candidate, text)
+		if out, said, got := clitest.Run(t, nil, "--check-config", candidate); got != code || !testaid.Shows(t, out+said, want) {
+			t.Errorf("%s\ngot %d, want %d and %q in: %s", text, got, code, want, out+said)
+		}
+	}
+	check(template+"snapshot-schedule: '@daily'\nsnapshot-dir: "+dir+"/new", 0, "is valid")
+	for line, want := range map[string]string{
+		"log-levle: info":                         candidate + ", line 3",
+		"max-txn-ops: many":                       candidate + ", line 3",
+		"lazy-sync: 1m":                           "cluster node",
+		"token-file: /missing":                    "/missing",
+		"unix-socket-group: unheard-of":           "unheard-of",
+		"listen-metrics-urls: http://192.0.2.9:1": "cannot listen",
+
+		"listen-metrics-urls: https://127.0.0.1:1\ncert-file: /missing\nkey-file: /missing": "/missing",
+	} {
+		check(template+line, 2, want)
+	}
+	check(socket+"data-dir: "+dir+"/typo", 2, "the data is in "+dir+"/data")
+	if after, _ := filepath.Glob(dir + "/*"); !slices.Equal(before, after) {
+		t.Errorf("the checks have changed %q to %q", before, after)
+	}
+	merged := clitest.MustRun(t, "--print-config")
+	write(file, "{")
+	check(template, 0, "is valid")
+	testaid.Must(t, os.Remove(generated.Path(file)))
+	check(template, 2, "--token-file")
+	check(merged, 0, "is valid")
+}
