@@ -59,6 +59,6 @@ func TestCheckConfig(t *testing.T) {
 	write(file, "{")
 	check(template, 0, "is valid")
 	testaid.Must(t, os.Remove(generated.Path(file)))
-	check(template, 2, "--token-file")
+	check(template, 2, "belongs to a cluster node")
 	check(merged, 0, "is valid")
 }

@@ -24,7 +24,9 @@ func TestCheckBucket(t *testing.T) {
 func TestPackagedValuesAreNotChosen(t *testing.T) {
 	flags, err := withSettings(&packagedService, [][2]string{{"snapshot-dir", "/mnt/own"}})
 	testaid.Must(t, err)
-	for name, want := range map[string]bool{"snapshot-dir": true, "snapshot-schedule": false, "listen-metrics-urls": false, "metrics": false} {
+	for name, want := range map[string]bool{
+		"snapshot-dir": true, "snapshot-schedule": false, "listen-metrics-urls": false, "metrics": false,
+	} {
 		if isChosen(flags, name) != want {
 			t.Errorf("%s: want %t", name, want)
 		}

@@ -60,7 +60,8 @@ func TestCarry(t *testing.T) {
 				"etcd-s3-endpoint-ca: /ca\netcd-snapshot-compress: true\netcd-s3-bucket-lookup-type: dns\n")
 			m.write("/ca", "a certificate")
 			m.write("/etc/systemd/system/k3s.service.env", "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY='hunter2'\n")
-			m.unit += " --etcd-s3-insecure --etcd-s3-endpoint s3.test:9000 --etcd-snapshot-retention=9 --etcd-snapshot-schedule-cron 0 */6 * * * ; }"
+			m.unit += " --etcd-s3-insecure --etcd-s3-endpoint s3.test:9000 --etcd-snapshot-retention=9"
+			m.unit += " --etcd-snapshot-schedule-cron 0 */6 * * * ; }"
 		}},
 		{"a bucket in a Secret, which does not answer", k3sEtcd, func(m *machine) {
 			m.write(k3sConfig, "etcd-s3: true\netcd-s3-config-secret: s3\n")

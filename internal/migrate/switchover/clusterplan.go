@@ -159,7 +159,10 @@ func (c cluster) checkStored(ctx context.Context) error {
 	if _, err := etcdState(ctx, c.retiredDatabase()); err != nil {
 		return ErrLayout.Errorf("cannot read etcd's old data: %w", err)
 	}
-	return cmp.Or(c.checkPeers(ctx, runsKeelson), c.distribution().checkBack(ctx), c.checkEtcdRoom(ctx), durable.CheckRoom(c.Old, 2*c.Bytes, 0))
+	if err := cmp.Or(c.checkPeers(ctx, runsKeelson), c.distribution().checkBack(ctx)); err != nil {
+		return err
+	}
+	return cmp.Or(c.checkEtcdRoom(ctx), durable.CheckRoom(c.Old, 2*c.Bytes, 0))
 }
 
 // checkUntouched fails if the machine may have served a datastore that the journal takes for stopped.

@@ -116,6 +116,7 @@ const TruncatedLogIndex = 10_100
 // as long as it is whole, a new member replays it instead of copying the database.
 func (p *Plan) truncateLog(ctx context.Context) (err error) {
 	const batch = 500
+	retries := 5 // the API servers are starting, so etcd may be slow
 	etcd := p.distribution().localEtcd()
 	for index := uint64(0); index < TruncatedLogIndex && err == nil; {
 		err = p.connect(ctx, &etcd, func(ctx context.Context, s store) error {
@@ -132,6 +133,9 @@ func (p *Plan) truncateLog(ctx context.Context) (err error) {
 			}
 			return cmp.Or(requests.Wait(), err)
 		})
+		if errors.Is(err, context.DeadlineExceeded) && retries > 0 {
+			err, retries = nil, retries-1
+		}
 	}
 	return err
 }

@@ -74,7 +74,8 @@ func (k k3s) variables(service string) (all options, _ error) {
 		name, value, _ := strings.Cut(strings.ReplaceAll(word, `"`, ""), "=")
 		all = append(all, option{k3sService, name, value})
 	}
-	for _, file := range append([]string{"/etc/default/k3s", "/etc/sysconfig/k3s", k3sUnit + ".env"}, property(service, "EnvironmentFiles")...) {
+	usual := []string{"/etc/default/k3s", "/etc/sysconfig/k3s", k3sUnit + ".env"}
+	for _, file := range append(usual, property(service, "EnvironmentFiles")...) {
 		file, _, _ = strings.Cut(file, " (ignore_errors=")
 		text, err := os.ReadFile(k.Root + file)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -123,7 +123,7 @@ func (k k3s) takeBucket(ctx context.Context, c *carrier, u unread, folder string
 		c.take("etcd-s3-endpoint-ca", "snapshot-s3-ca-file", s3CAFile)
 	}
 	if u["s3-access-key"] != "" && !exists(k.Root+s3EnvFile) {
-		c.Files[s3EnvFile] = fmt.Sprintf("AWS_ACCESS_KEY_ID='%s'\nAWS_SECRET_ACCESS_KEY='%s'\n", u.use("s3-access-key"), u.use("s3-secret-key"))
+		c.Files[s3EnvFile] = "AWS_ACCESS_KEY_ID='" + u.use("s3-access-key") + "'\nAWS_SECRET_ACCESS_KEY='" + u.use("s3-secret-key") + "'\n"
 		if token := u.use("s3-session-token"); token != "" {
 			c.Files[s3EnvFile] += "AWS_SESSION_TOKEN='" + token + "'\n"
 		}
