@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // judgeLocations finds servers that disagree about a bucket. Directories may differ, since each machine has its own mounts.
@@ -27,7 +26,8 @@ func (r *Report) judgeLocations() {
 func (r *Report) compareLocations(setting protection.Setting, servers map[string][]string) {
 	delete(servers, "") // not reported
 	locations := slices.Sorted(maps.Keys(servers))
-	if len(locations) < 2 || !slices.ContainsFunc(locations, objstore.IsS3) {
+	isBucket := func(location string) bool { return strings.HasPrefix(location, "s3://") } // objstore would link the S3 client
+	if len(locations) < 2 || !slices.ContainsFunc(locations, isBucket) {
 		return
 	}
 	for i, location := range locations {
