@@ -65,7 +65,7 @@ func TestRefoundedCluster(t *testing.T) {
 	}
 	defer forced.Close()
 	awaitReady(t, forced)
-	testaid.AwaitLine(t, hook, "restart kube-apiserver")
+	testaid.AwaitLine(t, hook, "never start the other nodes again")
 	got, err := clientOf(t, forced).Get(testaid.Context(t), "", clientv3.WithPrefix())
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Key) != "old" {
 		t.Errorf("the survivor has %v, %v", got, err)

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -28,7 +27,9 @@ func (c *settings) mayFound() bool {
 // resolveJoin checks --join and --cluster-size. With those or --token-file, it also chooses the
 // defaults of the advertised URLs and of the name, which it returns.
 func (c *settings) resolveJoin(name string) (string, error) {
-	c.findOwnURL()
+	if own := c.ImpliedPeerURL(); own != "" {
+		c.ListenPeerURLs, c.forAnyNode = []string{own}, true
+	}
 	join, err := listen.ParseURLs(c.Join)
 	listed, hasURL := c.InitialCluster != "" || c.DiscoverySRV != "", len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0
 	switch {
@@ -65,17 +66,6 @@ func (c *settings) resolveJoin(name string) (string, error) {
 		return name, nil
 	}
 	return name, err
-}
-
-// findOwnURL lets all nodes with a token have the same settings.
-func (c *settings) findOwnURL() {
-	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
-		return
-	}
-	all, _ := net.InterfaceAddrs() // resolveJoin reports a missing address
-	if own := clusterspec.OwnURL(all, c.Join); own != "" {
-		c.ListenPeerURLs, c.forAnyNode = []string{own}, true
-	}
 }
 
 // advertiseListeners advertises the listeners, with a host that other machines can use in place

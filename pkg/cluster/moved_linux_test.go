@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -55,6 +56,75 @@ func TestCopiedAndMovedNode(t *testing.T) {
 	})
 	other.serves().put("moved")
 	other.shows("No problem found")
+}
+
+// TestNewAddresses: all nodes come back elsewhere, two of them in each other's place, and one much later.
+func TestNewAddresses(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all := newMachines(t, 4)
+	a, b, c := all[0], all[1], all[2]
+	a.start().serves().put("key")
+	before := oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
+	ids := []uint64{before[a.url()], before[b.url()], before[c.url()]}
+	a.ip, b.ip, c.ip = b.ip, a.ip, all[3].ip
+	for _, m := range all[:3] {
+		m.halt()
+		m.join(a).cfg.Cluster.ListenPeerURLs = []string{m.url()}
+	}
+	a.start()
+	b.start().serves().put("moved")
+	c.start().serves()
+	for i, m := range all[:3] {
+		a.awaitMembers(func(list map[string]uint64) bool { return list[m.url()] == ids[i] })
+	}
+	oneCluster("moved", a, b, c.start())
+	a.shows("No problem found")
+}
+
+// awaitMembers waits for a member list, which has the IDs by peer URL.
+func (m *machine) awaitMembers(isRight func(map[string]uint64) bool) {
+	m.t.Helper()
+	testaid.Eventually(m.t, "the member list is right", func() bool {
+		ids := map[string]uint64{}
+		m.do("member list", func(ctx context.Context, client *clientv3.Client) error {
+			list, err := client.MemberList(ctx)
+			for i := 0; err == nil && i < len(list.Members); i++ {
+				ids[list.Members[i].PeerURLs[0]] = list.Members[i].ID
+			}
+			return err
+		})
+		return isRight(ids)
+	})
+}
+
+// TestDeadVoter: a member that is down stays, and holds up the next join, until its Node is deleted.
+func TestDeadVoter(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all := newMachines(t, 4)
+	a, b, c, d := all[0], all[1], all[2], all[3]
+	a.start().serves().put("key")
+	a.enableUsers()
+	oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
+	const node = `{"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}, "status": {"addresses": [{"address": %q}]}}`
+	for _, m := range all[:3] {
+		a.do("creating a Node", func(ctx context.Context, client *clientv3.Client) error {
+			_, err := client.Put(ctx, "/registry/minions/"+m.ip, fmt.Sprintf(node, m.ip))
+			return err
+		})
+	}
+	c.halt()
+	d.join(a).start().waits("keelson member remove")
+	a.do("deleting the Node", func(ctx context.Context, client *clientv3.Client) error {
+		links, err := client.Get(ctx, ".keelson/nodes/", clientv3.WithPrefix())
+		if err != nil || links.Count < 3 {
+			return errors.Join(err, errors.New("the leader has not seen all Nodes"))
+		}
+		_, err = client.Delete(ctx, "/registry/minions/"+c.ip)
+		return err
+	})
+	oneCluster("key", a, b, d)
 }
 
 // TestCopiedAndMovedFirstNode: the log of a cluster's first node begins with one member.

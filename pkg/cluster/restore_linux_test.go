@@ -15,20 +15,39 @@ func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
-	keelson := func(args ...string) {
-		c := cmd.New()
-		c.SetArgs(args)
-		testaid.Must(t, c.ExecuteContext(t.Context()))
-	}
 	all[0].startAlone().put("saved")
-	keelson("snapshot", "save", "--endpoints="+all[0].cfg.ListenClientURLs[0], file)
+	keelson(t, "snapshot", "save", "--endpoints="+all[0].cfg.ListenClientURLs[0], file)
 	for _, m := range all {
 		m.cfg.Cluster.ClusterSize = 3
 		m.wipe().join(all...)
 	}
-	keelson("snapshot", "restore", file, "--data-dir="+all[2].cfg.DataDir, "--bump-revision=1000000000", "--mark-compacted")
+	keelson(t, "snapshot", "restore", file, "--data-dir="+all[2].cfg.DataDir, "--bump-revision=1000000000", "--mark-compacted")
 	for _, m := range all {
 		m.start()
 	}
 	oneCluster("saved", all...)
+}
+
+// TestRestoreAfterReplacements: the settings name only a machine that was removed.
+func TestRestoreAfterReplacements(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
+	a, b, removed := all[0], all[1], all[2]
+	a.start().serves().put("saved")
+	oneCluster("saved", a, b.join(a).start())
+	keelson(t, "snapshot", "save", "--endpoints="+a.cfg.ListenClientURLs[0], file)
+	b.join(removed).halt()
+	a.join(removed).halt()
+	keelson(t, "restore", file, "--yes", "--data-dir="+b.cfg.DataDir, "--join="+removed.url())
+	keelson(t, "restore", "--rejoin", "--yes", "--data-dir="+a.cfg.DataDir, "--join="+removed.url())
+	oneCluster("saved", b.start())
+	oneCluster("saved", b, a.start())
+}
+
+func keelson(t *testing.T, args ...string) {
+	t.Helper()
+	c := cmd.New()
+	c.SetArgs(args)
+	testaid.Must(t, c.ExecuteContext(t.Context()))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
@@ -126,14 +127,12 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	testaid.Must(t, err)
 	testaid.Must(t, os.WriteFile(damaged+firstWAL, bytes.ReplaceAll(wal, []byte("acknowledged"), []byte("has been hit")), 0o600))
 
-	stale := readyNodes(t, forced(configs[2]))[0]
-	got, err := stale.client.Get(testaid.Context(t), "acknowledged")
+	stale, err := datadir.Place(configs[2].DataDir).Check(t.Context(), nil)
 	testaid.Must(t, err)
-	nodetest.CloseNodes(t, stale)
 	report, err := datadir.Place(damaged).Check(t.Context(), nil)
 	testaid.Must(t, err)
-	if report.Clean() || report.Revision <= got.Header.Revision {
-		t.Fatalf("the undamaged node is at revision %d, and the check of the damaged one reports %+v", got.Header.Revision, report)
+	if report.Clean() || report.Revision <= stale.Revision {
+		t.Fatalf("the undamaged node is at revision %d, and the check of the damaged one reports %+v", stale.Revision, report)
 	}
 
 	rescued := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
@@ -149,19 +148,31 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	readyNodes(t, rescued)[0].hasAll(t, 1, "acknowledged")
 }
 
-// TestForceKeepsRevisions: forcing compacts nothing, so earlier versions can still be read.
-func TestForceKeepsRevisions(t *testing.T) {
+// TestForceRaisesRevision: a watcher that has seen writes which the survivor lacks is told to list again.
+func TestForceRaisesRevision(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	configs := configsOf(testaid.ShortDir(t))
 	nodes := readyNodes(t, configs...)
-	nodes[2].write(t, "k")
-	deleted, err := nodes[2].client.Delete(testaid.Context(t), "k")
+	nodes[2].write(t, "kept")
+	nodetest.CloseNodes(t, nodes[2])
+	nodes[0].write(t, "lost")
+	seen, err := nodes[0].client.Get(testaid.Context(t), "lost")
 	testaid.Must(t, err)
-	nodetest.CloseNodes(t, nodes...)
-	got, err := readyNodes(t, forced(configs[2]))[0].client.Get(testaid.Context(t), "k", clientv3.WithRev(deleted.Header.Revision-1))
-	if err != nil || got.Count != 1 || got.Header.Revision != deleted.Header.Revision {
-		t.Errorf("the version before the deletion at revision %d: %v, %v", deleted.Header.Revision, got, err)
+	nodetest.CloseNodes(t, nodes[:2]...)
+	for _, cfg := range []embed.Config{forced(configs[2]), configs[2]} {
+		survivor := readyNodes(t, cfg)[0]
+		got, err := survivor.client.Get(testaid.Context(t), "", clientv3.WithPrefix())
+		if err != nil || got.Count != 1 || got.Header.Revision/bump.Survivor != 1 {
+			t.Fatalf("the survivor has %v, %v", got, err)
+		}
+		if event := <-survivor.client.Watch(testaid.Context(t), "lost", clientv3.WithRev(seen.Header.Revision+1)); event.CompactRevision == 0 {
+			t.Errorf("the watcher gets %v", event)
+		}
+		nodetest.CloseNodes(t, survivor)
+		if report, err := datadir.Place(cfg.DataDir).Check(t.Context(), nil); err != nil || !report.Clean() {
+			t.Errorf("the check reports %+v, %v", report, err)
+		}
 	}
 }
 

@@ -112,7 +112,11 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if c.ConfigFile == "" {
 		return config.Usagef("no keelson service with a configuration file is installed: add --config-file")
 	}
-	text, err := generated.Merge(c.ConfigFile)
+	var implied [][2]string
+	if own := c.Server.Cluster.ImpliedPeerURL(); own != "" { // earlier releases need it
+		implied = append(implied, [2]string{"listen-peer-urls", own})
+	}
+	text, err := generated.Merge(c.ConfigFile, implied...)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,6 @@ type year struct {
 
 func newYear(l *load) *year {
 	t, page := l.t, docspage.Open(l.t, "docs/join.md")
-	page.Leave(t, "joinKubernetes runs the phases that need no kubelet", "Add or replace a node", "kubeadm")
 	page.Leave(t, "TestClusterPage runs it", "Remove a node", "keelson member")
 	page.Take(t, "Changing the control plane's machines", "keelson join")
 	page.Take(t, "Repair the wiring", status)

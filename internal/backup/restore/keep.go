@@ -58,6 +58,19 @@ func RemoveUnfinished(dir string) {
 	}
 }
 
+// KeptBytes estimates the size of KeepFiles' copy of dir.
+func KeptBytes(dir string) (total int64) {
+	for _, name := range dataFiles {
+		_ = filepath.Walk(filepath.Join(dir, name), func(_ string, info fs.FileInfo, err error) error { // the copy reports errors
+			if err == nil {
+				total += info.Size()
+			}
+			return err
+		})
+	}
+	return total
+}
+
 // KeepFiles copies a stopped server's data, which may be damaged, to the directory path inside its
 // data directory. The copy appears complete or not at all.
 func KeepFiles(path string) error {

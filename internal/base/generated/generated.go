@@ -90,14 +90,17 @@ func flagText(node *yaml.Node) string {
 	return node.Value + strings.Join(items, ",")
 }
 
-// Merge returns the content of configFile with its generated settings written into it.
-func Merge(configFile string) ([]byte, error) {
+// Merge returns the content of configFile with its generated settings, and any implied ones, written into it.
+func Merge(configFile string, implied ...[2]string) ([]byte, error) {
 	config, err := os.ReadFile(configFile)
 	if err != nil {
 		return nil, err
 	}
 	settings, err := Read(configFile)
 	values := settings.InEffect(config)
+	for _, pair := range implied {
+		values[pair[0]] = pair[1]
+	}
 	if err != nil || len(values) == 0 {
 		return config, err
 	}

@@ -36,7 +36,7 @@ const (
 // packagedService stands in for packaging/keelson.yaml in a dry run before the installation. Its values give way to etcd's.
 var packagedService = installed.Service{Name: "keelson", User: "keelson", Systemd: true, Args: []string{
 	"--data-dir=/var/lib/keelson", "--listen-client-urls=" + cli.PackagedServer, "--snapshot-schedule=@daily", "--snapshot-dir=/var/backups/keelson",
-	"--listen-metrics-urls=http://127.0.0.1:2381",
+	"--listen-metrics-urls=http://127.0.0.1:2381", "--compact-early=true", "--history-retention=24h0m0s",
 }}
 
 func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Duration) (*switchover.Machine, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -151,7 +152,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 	if r.old.exists {
 		err = checkNotTenant(ctx, r.cmd, &r.Job, b.State())
 	}
-	if err = cmp.Or(err, r.to.CheckSpace(b.count.needs())); err != nil {
+	if err = cmp.Or(err, r.to.CheckSpace(b.count.needs()), r.foreseeCopy(b.count.needs())); err != nil {
 		return err
 	}
 	r.foreign = r.foreignness(b)
@@ -163,6 +164,18 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 		return err
 	}
 	r.printResult(b)
+	return nil
+}
+
+// foreseeCopy lets a dry run fail if keepCopy would lack the space.
+func (r *recovery) foreseeCopy(backup snapshot.State) error {
+	dir := r.to.Directory()
+	if !r.DryRun || r.kept == "" || dir == "" {
+		return nil
+	}
+	if err := durable.CheckRoom(dir, restore.KeptBytes(dir)+2*backup.Bytes, 0); err != nil {
+		return fmt.Errorf("a real %s could not copy the current data: %w\nFree some space, or add --no-copy", r.cmd.Name(), err)
+	}
 	return nil
 }
 

@@ -70,7 +70,7 @@ func (r *recovery) emptyNode(ctx context.Context) error {
 	}
 	cli.Printf(r.cmd, "Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))
 	if r.DryRun {
-		return nil
+		return r.foreseeCopy(snapshot.State{})
 	}
 	err := r.change(ctx, snapshot.State{}, func() error { return restore.Empty(r.to.Directory()) })
 	if err == nil {

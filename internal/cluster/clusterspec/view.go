@@ -25,13 +25,15 @@ type View struct {
 	Doubt   error // the same for those that accept connections, and so may run a member
 }
 
-// SharedSettings are those that a new node takes over from a member. They name no file of a machine.
+// SharedSettings are those that a new node takes over from a member. None of them is a secret.
 var SharedSettings = []string{
 	"witness", "heartbeat-interval", "election-timeout", "corrupt-check-time", "listen-metrics-urls",
 	"quota-backend-bytes", "quota-user-bytes", "max-request-bytes", "max-txn-ops", "compact-early",
+	"max-concurrent-streams", "grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
+	"metrics", "watch-progress-notify-interval", "warning-unary-request-duration",
 	"auto-compaction-mode", "auto-compaction-retention", "history-retention", "history-max-bytes", "history-events",
 	"snapshot-schedule", "snapshot-dir", "snapshot-retention", "snapshot-s3-endpoint", "snapshot-s3-region",
-	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "backup-encrypt-to",
+	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "snapshot-s3-ca-file", "backup-encrypt-to",
 	"continuous-backup", "continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention",
 }
 

@@ -211,12 +211,16 @@ func (p *Plan) carry(ctx context.Context) error {
 	}
 	p.Carried.Files = nil
 	if dir := p.Carried.Directory; dir != "" {
-		if err := p.exec(ctx, []string{"install", "-d", "-m", "700", "-o", p.User, p.Root + dir}); err != nil {
+		if err := p.makeDirectory(ctx, dir); err != nil {
 			return err
 		}
 	}
 	// The operator may have chosen a value since an interruption.
 	return p.generate(slices.DeleteFunc(slices.Clone(p.Carried.Settings), func(s [2]string) bool { return p.HasSetting(s[0]) }))
+}
+
+func (m *Machine) makeDirectory(ctx context.Context, dir string) error {
+	return m.exec(ctx, []string{"install", "-d", "-m", "700", "-o", m.User, m.Root + dir})
 }
 
 // dropCarried lets a later migration start from the old datastore's settings of that time.

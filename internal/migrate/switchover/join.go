@@ -162,8 +162,11 @@ func (j *Join) settings(ctx context.Context) (changed [][2]string, _ error) {
 		if shared, ok := j.Settings[key]; ok && j.Job == JobAdd && !j.HasSetting(key) {
 			value = shared
 		}
-		if key == "listen-metrics-urls" {
+		if key == metricsKey {
 			value = j.onThisMachine(ctx, value)
+		}
+		if strings.HasSuffix(key, "-file") && value != "" && !exists(j.Root+value) {
+			return nil, ErrNoToken.Errorf("the cluster's %s, %s, is missing: copy it from a member", key, value)
 		}
 		set(key, value, now)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -60,6 +59,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	}
 	switch j.Job {
 	case JobAdd:
+		j.planSnapshotDir(settings)
 		return j.planAdd()
 	case JobForce:
 		j.planForce()
@@ -91,7 +91,7 @@ func (j *Join) checkPeerPort(ctx context.Context) error {
 
 func (j *Join) planAdd() error {
 	if j.hasData {
-		if err := durable.CheckRoom(j.DataDir, dataBytes(j.DataDir), 0); err != nil {
+		if err := durable.CheckRoom(j.DataDir, restore.KeptBytes(j.DataDir), 0); err != nil {
 			return fmt.Errorf("cannot keep a copy of this machine's data: %w", err)
 		}
 		kept := restore.KeptName(j.DataDir, 0, "")
@@ -125,17 +125,12 @@ func (j *Join) planAdd() error {
 	return nil
 }
 
-// dataBytes estimates the size of restore.KeepFiles' copy.
-func dataBytes(dir string) (total int64) {
-	for _, name := range []string{layout.Database, layout.History, layout.Raft} {
-		_ = filepath.Walk(filepath.Join(dir, name), func(_ string, info fs.FileInfo, err error) error { // the copy reports errors
-			if err == nil {
-				total += info.Size()
-			}
-			return err
-		})
+// planSnapshotDir creates the cluster's own folder, which a migration has put below k3s's directory on the other machines.
+func (j *Join) planSnapshotDir(settings [][2]string) {
+	dir := cmp.Or((&carried{Settings: settings}).value("snapshot-dir"), j.Setting("snapshot-dir"))
+	if filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), snapshotFolder) && !exists(j.Root+dir) {
+		j.add("create "+dir, func(ctx context.Context) error { return j.makeDirectory(ctx, dir) })
 	}
-	return total
 }
 
 func (j *Join) planForce() {

@@ -17,6 +17,8 @@ import (
 const (
 	s3EnvFile = "/etc/keelson/s3.env"
 	s3CAFile  = "/etc/keelson/k3s-s3-ca.crt"
+
+	snapshotFolder = "keelson-" // followed by the start of the cluster's UID
 )
 
 // unread are k3s's etcd-* settings, without that prefix. The plan lists those that nothing has used.
@@ -64,7 +66,7 @@ func (k k3s) takeSnapshots(ctx context.Context, c *carrier) error {
 
 // takeLocation gives all nodes the same location, since only the leader takes snapshots.
 func (k k3s) takeLocation(ctx context.Context, c *carrier, u unread) error {
-	folder := fmt.Sprintf("keelson-%.8s", k.UID) // clusters may share k3s's folder
+	folder := fmt.Sprintf("%s%.8s", snapshotFolder, k.UID) // clusters may share k3s's folder
 	if isTrue(u.use("s3")) {
 		// One set of S3 settings applies to all backups, so k3s's could redirect the operator's.
 		if c.isChosen("snapshot-dir") || objstore.IsS3(k.Backups.Continuous) {

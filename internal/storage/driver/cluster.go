@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -84,6 +85,15 @@ func (c *ClusterConfig) SetDefaults() {
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
 	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
+}
+
+// ImpliedPeerURL returns this machine's URL if a node with a token is given none, or else "". All nodes can so have the same settings.
+func (c *ClusterConfig) ImpliedPeerURL() string {
+	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
+		return ""
+	}
+	all, _ := net.InterfaceAddrs() // the server then asks for the URL
+	return clusterspec.OwnURL(all, c.Join)
 }
 
 // Members parses InitialCluster, which is name=URL,name=URL,… and repeats the name for

@@ -1,0 +1,167 @@
+package switchover
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// situationOf describes the machine at cp3's address, in a cluster of cp1 to cp3, by words.
+func situationOf(words string) (s situation) {
+	var all []clusterspec.Member
+	for id := range uint64(3) {
+		all = append(all, clusterspec.Member{ID: id + 1, Name: fmt.Sprint("cp", id+1), PeerURLs: []string{fmt.Sprintf("https://10.0.0.%d:2380", id+1)}})
+	}
+	s.OwnURL = all[2].PeerURLs[0]
+	flags := map[string]*bool{
+		"--new": &s.New, "--recover": &s.Recover, "--rejoin": &s.Rejoin, "--moved": &s.Moved, "data": &s.hasData,
+		"restored": &s.restored, "seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign, "split": &s.Split,
+	}
+	for _, word := range strings.Fields(words) {
+		switch word, value, _ := strings.Cut(word, "="); word {
+		case "member":
+			s.Own, s.Known, s.hasData = all[2], all, true
+		case "led":
+			s.Members, s.Leader, s.Up = all, all[0], []uint64{1, 2}
+		case "one":
+			s.Members, s.Up = all, []uint64{1}
+		case "whole":
+			s.Up = []uint64{1, 2, 3}
+		case "removed":
+			s.Members = all[:2]
+		case "elsewhere":
+			s.OwnURL = "https://10.0.0.4:2380"
+		case "original":
+			s.Original = "10.0.0.3:2380"
+		case "newer":
+			s.Newer = []string{"cp1"}
+		case "damaged":
+			s.Damage = errors.New("the Raft log is lost")
+		case "doubt":
+			s.Doubt = errors.New("10.0.0.1:2380 has a different token")
+		case "--replace":
+			s.Replace = []string{value}
+		default:
+			*flags[word] = true
+		}
+	}
+	return s
+}
+
+func TestJobs(t *testing.T) {
+	var said strings.Builder
+	for _, tt := range []struct {
+		words   string
+		job     Job
+		refusal advice.Code
+		gone    string
+	}{
+		{words: "led whole elsewhere", job: JobAdd},
+		{words: "led", job: JobAdd},
+		{words: "led --replace=cp3", job: JobAdd},
+		{words: "led --new", job: JobAdd},
+		{words: "led --recover", job: JobAdd},
+		{words: "led elsewhere", refusal: ErrMemberDown},
+		{words: "led elsewhere --replace=typo", refusal: ErrMemberDown},
+		{words: "led elsewhere --replace=CP3", job: JobAdd, gone: "cp3"},
+		{words: "led elsewhere --replace=10.0.0.3", job: JobAdd, gone: "cp3"},
+		{words: "led elsewhere --replace=cp2", refusal: ErrMemberUp},
+		{words: "led split", refusal: ErrTwoClusters},
+		{words: "led data", refusal: ErrOwnData},
+		{words: "led data --rejoin", job: JobAdd},
+		{words: "led member foreign serving", refusal: ErrOwnData},
+		{words: "led member damaged", refusal: ErrOwnData},
+		{words: "led member removed", job: JobAdd},
+		{words: "led member", job: JobKeep},
+		{words: "led member serving --rejoin --replace=cp3", job: JobKeep},
+		{words: "led member elsewhere original --moved", refusal: ErrCopy},
+		{words: "led member elsewhere", refusal: ErrCopy},
+		{words: "member elsewhere --moved", job: JobKeep},
+		{words: "member elsewhere seated", job: JobKeep},
+		{words: "member --rejoin", refusal: ErrNoCluster},
+		{words: "member one --rejoin", refusal: ErrNoMajority},
+		{words: "member --recover", job: JobForce},
+		{words: "member one --recover", job: JobKeep},
+		{words: "member newer --recover", refusal: ErrSurvivor},
+		{words: "member doubt --recover", refusal: ErrSurvivor},
+		{words: "member elsewhere --recover", refusal: ErrCopy},
+		{words: "", refusal: ErrNoCluster},
+		{words: "data --new", job: JobFound},
+		{words: "one --new", refusal: ErrNoMajority},
+		{words: "--recover", job: JobRestore},
+		{words: "one --recover", refusal: ErrNoMajority},
+		{words: "doubt --recover", refusal: ErrSurvivor},
+		{words: "data --recover", refusal: ErrOwnData},
+		{words: "data restored --recover", job: JobResume},
+	} {
+		s := situationOf(tt.words)
+		var gone []clusterspec.Member
+		job, err := s.job()
+		if err == nil {
+			gone, err = s.removals(job)
+		}
+		if err != nil {
+			job = ""
+			fmt.Fprintf(&said, "# %s\n%v\n", tt.words, err)
+		}
+		if job != tt.job || labels(gone) != tt.gone || errors.Is(err, tt.refusal) != (err != nil) {
+			t.Errorf("%s: %q without %v: %v", tt.words, job, gone, err)
+		}
+	}
+	testaid.Transcript(t, said.String())
+}
+
+func FuzzPeerURL(f *testing.F) {
+	for text, want := range map[string]string{
+		"10.0.0.1": "https://10.0.0.1:2380", " HTTPS://CP1:2390/": "https://cp1:2390", "FD00:0::1": "https://[fd00::1]:2380",
+		"[fd00::1]": "https://[fd00::1]:2380", "http://10.0.0.1:2380": "", "0.0.0.0": "", "10.0.0.1/24": "", "root@cp1": "", "": "",
+	} {
+		f.Add(text)
+		if got, err := PeerURL(text); got != want {
+			f.Errorf("%q: %q, %v", text, got, err)
+		}
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if url, err := PeerURL(text); err == nil && !strings.HasPrefix(url, "https://") {
+			t.Errorf("%q is %q", text, url)
+		}
+	})
+}
+
+func TestReadWiring(t *testing.T) {
+	pod := func(servers, mount string) string {
+		const text = "spec: {containers: [{name: kube-apiserver, command: ['--etcd-servers=%s'], volumeMounts: [{mountPath: %s}]}]}"
+		return fmt.Sprintf(text, servers, mount)
+	}
+	type files = map[string]string
+	order := unit{name: "k3s"}.dropIn()
+	for _, tt := range []struct {
+		files files
+		named string
+	}{
+		{files{joinGuard: "", apiManifest: pod(endpoint, socketDir)}, ""},
+		{files{joinGuard: "", apiManifest: pod(endpoint, "/etc")}, apiManifest},
+		{files{joinGuard: "", apiManifest: pod(etcdEndpoint, socketDir)}, apiManifest},
+		{files{joinGuard: "", apiManifest: pod("https://10.0.0.5:2379", "/etc")}, ""},
+		{files{joinGuard: "", etcdManifest: ""}, etcdManifest},
+		{files{apiManifest: pod(etcdEndpoint, "/etc"), etcdManifest: ""}, ""},
+		{files{apiManifest: pod(endpoint, joinGuard)}, joinGuard},
+		{files{order: afterKeelson, k3sData: ""}, k3sDropIn},
+		{files{order: afterKeelson, k3sData: "", k3sConfig: "datastore-endpoint: " + endpoint}, ""},
+		{files{order: afterKeelson}, ""},
+	} {
+		root := fstest.MapFS{}
+		for path, text := range tt.files {
+			root[path[1:]] = &fstest.MapFile{Data: []byte(text)}
+		}
+		if named, _, _ := strings.Cut(ReadWiring(root), " "); named != tt.named {
+			t.Errorf("%v: %q, want %q", tt.files, named, tt.named)
+		}
+	}
+}
