@@ -1,9 +1,9 @@
 // Package lookup keeps a slow name server out of keelson's timeouts. Each name server that is down
 // delays a lookup by 5 s, which is longer than most of them.
 //
-// A lookup continues after its caller has given up. While lookups of a name are slow, they are
-// repeated in the background, and callers get the latest answer at once. So only the first lookup
-// is slow, and code that gets no second attempt calls Await before its timeout begins.
+// A lookup continues after its caller has given up. While lookups of a name are slow, callers get its last
+// good answer at once, and start a lookup for the next caller. So only the first lookup is slow, and code
+// that gets no second attempt calls Await before its timeout begins. Without a caller, nothing is looked up.
 package lookup
 
 import (
@@ -20,8 +20,9 @@ const (
 	// Timeout limits one lookup.
 	Timeout = time.Minute
 
-	slow   = 500 * time.Millisecond
-	unused = time.Hour // after this time without a caller, a slow name is forgotten
+	slow       = 500 * time.Millisecond
+	keepAnswer = time.Hour        // of a slow lookup
+	keepError  = 10 * time.Second // long enough for the connection that follows Await
 )
 
 // resolver shares the lookups of each name.
@@ -29,7 +30,7 @@ type resolver struct {
 	lookup func(ctx context.Context, host string) ([]string, error)
 
 	mu    sync.Mutex
-	names map[string]*name // mu; those that are being looked up
+	names map[string]*name // mu; those that are slow, or being looked up
 }
 
 type name struct {
@@ -37,7 +38,8 @@ type name struct {
 
 	addresses []string  // resolver.mu
 	err       error     // resolver.mu
-	asked     time.Time // resolver.mu
+	expires   time.Time // resolver.mu
+	running   bool      // resolver.mu
 }
 
 var system = &resolver{names: map[string]*name{}, lookup: func(ctx context.Context, host string) ([]string, error) {
@@ -75,12 +77,14 @@ func (r *resolver) host(ctx context.Context, host string) ([]string, error) {
 	}
 	r.mu.Lock()
 	n := r.names[host]
-	if n == nil {
+	if n == nil || n.expired() {
 		n = &name{answered: make(chan struct{})}
 		r.names[host] = n
-		go r.repeat(host, n) // nobody waits for it, as for the goroutines of Go's resolver
 	}
-	n.asked = time.Now()
+	if !n.running {
+		n.running = true
+		go r.refresh(host, n) // nobody waits for it, as for the goroutines of Go's resolver
+	}
 	r.mu.Unlock()
 	select {
 	case <-n.answered:
@@ -92,21 +96,31 @@ func (r *resolver) host(ctx context.Context, host string) ([]string, error) {
 	return slices.Clone(n.addresses), n.err
 }
 
-// repeat looks host up until that is fast, or nobody needs it.
-func (r *resolver) repeat(host string, n *name) {
-	answered := sync.OnceFunc(func() { close(n.answered) })
-	for again := true; again; {
-		began := time.Now()
-		ctx, cancel := context.WithTimeout(context.Background(), Timeout)
-		addresses, err := r.lookup(ctx, host)
-		cancel()
-		r.mu.Lock()
-		n.addresses, n.err = addresses, err
-		again = time.Since(began) >= slow && time.Since(n.asked) < unused
-		if !again {
-			delete(r.names, host)
-		}
-		r.mu.Unlock()
-		answered()
+func (n *name) expired() bool { return !n.running && time.Now().After(n.expires) }
+
+// refresh looks host up once. Only the name server's word that the name is gone replaces a good answer with an error.
+func (r *resolver) refresh(host string, n *name) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
+	addresses, err := r.lookup(ctx, host)
+	dns, _ := errors.AsType[*net.DNSError](err)
+	gone := dns != nil && dns.IsNotFound
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n.expires.IsZero() {
+		close(n.answered)
+	}
+	n.running, n.expires = false, time.Now().Add(keepAnswer)
+	if err != nil && !gone && n.addresses != nil {
+		return
+	}
+	n.addresses, n.err = addresses, err
+	if err != nil {
+		n.expires = time.Now().Add(keepError)
+	}
+	if time.Since(began) < slow {
+		delete(r.names, host)
 	}
 }

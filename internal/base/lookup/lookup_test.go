@@ -51,14 +51,39 @@ func TestSlowNameServer(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		expect("4") // a failover behind the name is seen
 
-		delay.Store(0)
-		time.Sleep(5 * time.Second)
+		time.Sleep(keepAnswer / 2)
+		delay.Store(int64(time.Millisecond))
+		expect("5") // nothing was looked up without a caller
+		time.Sleep(time.Second)
 		expect("7")
 		expect("8")
 
 		delay.Store(int64(5 * time.Second))
-		expect("lookup db: the name server did not answer in time")
-		time.Sleep(unused + Timeout) // the test fails if the lookups continue
+		for range 2 {
+			expect("lookup db: the name server did not answer in time")
+			time.Sleep(keepAnswer + Timeout)
+		}
+	})
+}
+
+func TestLastGoodAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := make(chan error, 1)
+		r := &resolver{names: map[string]*name{}, lookup: func(context.Context, string) ([]string, error) {
+			time.Sleep(time.Second)
+			if err := <-results; err != nil {
+				return nil, err
+			}
+			return []string{"address"}, nil
+		}}
+		timeout, gone := &net.DNSError{IsTimeout: true}, &net.DNSError{IsNotFound: true}
+		for i, c := range []struct{ result, want error }{{timeout, timeout}, {nil, nil}, {timeout, nil}, {gone, nil}, {gone, gone}} {
+			results <- c.result
+			if _, err := r.host(t.Context(), "db"); !errors.Is(err, c.want) {
+				t.Errorf("call %d: %v, want %v", i, err, c.want)
+			}
+			time.Sleep(time.Minute)
+		}
 	})
 }
 
