@@ -1,10 +1,11 @@
 # Alerts for Prometheus. Each has a line "runbook" that says what to do.
 # keelson_findings has the problems and warnings of keelson status, so that the two agree.
+# keelson_build_info tells keelson's targets from etcd's, whatever their job is named.
 groups:
   - name: keelson
     rules:
       - alert: KeelsonDown
-        expr: up{job=~".*keelson.*"} == 0
+        expr: (up{job=~".*keelson.*"} or up and on (job, instance) last_over_time(keelson_build_info[15d])) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -12,7 +13,7 @@ groups:
           runbook: "Run `systemctl status keelson` there. `journalctl -u keelson` ends with the reason."
 
       - alert: KeelsonNoLeader
-        expr: etcd_server_has_leader{job=~".*keelson.*"} == 0
+        expr: (etcd_server_has_leader and on (job, instance) keelson_build_info) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -36,7 +37,7 @@ groups:
           runbook: "Run `keelson status` for the cause. Both nodes need the same --witness, and access to it."
 
       - alert: KeelsonLeaderChanges
-        expr: increase(etcd_server_leader_changes_seen_total{job=~".*keelson.*"}[15m]) > 3
+        expr: (increase(etcd_server_leader_changes_seen_total[15m]) and on (job, instance) keelson_build_info) > 3
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -45,8 +46,8 @@ groups:
 
       - alert: KeelsonRequestsFail
         expr: |
-          sum by (cluster, instance, grpc_method) (rate(grpc_server_handled_total{job=~".*keelson.*", grpc_type="unary", grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
-            / sum by (cluster, instance, grpc_method) (rate(grpc_server_handled_total{job=~".*keelson.*", grpc_type="unary"}[5m]))
+          sum by (cluster, instance, grpc_method) (rate(grpc_server_handled_total{grpc_type="unary", grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]) and on (job, instance) keelson_build_info)
+            / sum by (cluster, instance, grpc_method) (rate(grpc_server_handled_total{grpc_type="unary"}[5m]) and on (job, instance) keelson_build_info)
           > 0.05
         for: 10m
         labels: {severity: warning}
@@ -79,7 +80,7 @@ groups:
           runbook: "Delete keys of this user and compact, or raise --quota-user-bytes."
 
       - alert: KeelsonAlarm
-        expr: max by (cluster, server_id, alarm_type) (etcd_debugging_server_alarms{job=~".*keelson.*"}) > 0
+        expr: max by (cluster, server_id, alarm_type) (etcd_debugging_server_alarms and on (job, instance) keelson_build_info) > 0
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised for member {{ $labels.server_id }}"
@@ -217,7 +218,7 @@ groups:
 
       # The remaining findings: the excluded codes have their own alerts above.
       - alert: KeelsonProblem
-        expr: keelson_findings{level="problem", code!~"no-leader|no-majority|quota|user-quota|no-space|corrupt|damage|disk-full|disk-low|job|backup|protection|backup-unconfirmed|restored|restored-foreign|interim-data|continuous-backup|certificate"} > 0
+        expr: keelson_findings{level="problem", code!~"no-leader|no-majority|alone|witness|no-witness|quota|user-quota|no-space|corrupt|damage|disk-full|disk-low|job|backup|protection|backup-unconfirmed|restored|restored-foreign|interim-data|continuous-backup|certificate"} > 0
         for: 10m
         labels: {severity: critical}
         annotations:

@@ -3,7 +3,7 @@ rule_files:
   - alerts.yaml # beside this file
 
 scrape_configs:
-  # keelson's alerts look for "keelson" in the name of the job, and etcd's own for "etcd".
+  # etcd's own alerts look for "etcd" in the name. With "keelson" in it, a target that has never answered also counts as down.
   - job_name: keelson-etcd
     static_configs:
       # The listen-metrics-urls of all servers that have the same data. Client URLs leave out

@@ -52,7 +52,7 @@ type backend struct {
 	compactions *compactionMetrics
 	responses   *server.ResponseBudget
 	open        *share.Room  // memory for what users keep open
-	reopened    atomic.Int64 // generations but the first
+	reopened    atomic.Int64 // generations but the first, and but that of a new node's first data
 	slowWrites  jobs.Limiter
 
 	now       atomic.Pointer[moment]
@@ -232,7 +232,9 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		}
 		next.run()
 		next.ship()
-		b.reopened.Add(1)
+		if joined := errors.Is(cause, eventlog.ErrReplaced) && g.store.Position() == 0; !joined {
+			b.reopened.Add(1)
+		}
 		b.enter(driver.Serving, next)
 		ready(true)
 		current, compacted := next.store.Revision()

@@ -6,52 +6,59 @@ tests:
   - name: a server that has ended, and its database that does not answer another one
     interval: 1m
     input_series:
-      - {series: 'up{job="keelson-etcd", instance="a"}', values: '1 0x10'}
-      - {series: 'up{job="keelson-etcd", instance="b"}', values: '1x11'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="a"}', values: '1 stale'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="b"}', values: '1x30'}
+      - {series: 'etcd_server_has_leader{job="kube-etcd", instance="etcd"}', values: '0x11'}
+      - {series: 'up{job="kube-etcd", instance="a"}', values: '1 0x10'}
+      - {series: 'up{job="kube-etcd", instance="b"}', values: '1x11'}
       - {series: 'up{job="other", instance="c"}', values: '0x11'}
-      - {series: 'etcd_server_has_leader{job="keelson-etcd", instance="a"}', values: '1x11'}
-      - {series: 'etcd_server_has_leader{job="keelson-etcd", instance="b"}', values: '1x3 0x7'}
+      - {series: 'etcd_server_has_leader{job="kube-etcd", instance="a"}', values: '1x11'}
+      - {series: 'etcd_server_has_leader{job="kube-etcd", instance="b"}', values: '1x3 0x7'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 7m
         exp_samples:
-          - {labels: 'ALERTS{alertname="KeelsonDown", alertstate="firing", severity="critical", job="keelson-etcd", instance="a"}', value: 1}
-          - {labels: 'ALERTS{alertname="KeelsonNoLeader", alertstate="firing", severity="critical", job="keelson-etcd", instance="b"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonDown", alertstate="firing", severity="critical", job="kube-etcd", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonNoLeader", alertstate="firing", severity="critical", job="kube-etcd", instance="b"}', value: 1}
 
   - name: a node that runs alone, one that did so during a restart, and one without its witness
     interval: 1m
     input_series:
-      - {series: 'keelson_witness_running_alone{job="keelson", instance="a"}', values: '0 1x10'}
-      - {series: 'keelson_witness_running_alone{job="keelson", instance="b"}', values: '0x6 1 1 0 0'}
-      - {series: 'keelson_witness_usable{job="keelson", instance="a"}', values: '1x11'}
-      - {series: 'keelson_witness_usable{job="keelson", instance="c"}', values: '1 0x10'}
+      - {series: 'keelson_witness_running_alone{job="kube-etcd", instance="a"}', values: '0 1x10'}
+      - {series: 'keelson_witness_running_alone{job="kube-etcd", instance="b"}', values: '0x6 1 1 0 0'}
+      - {series: 'keelson_witness_usable{job="kube-etcd", instance="a"}', values: '1x11'}
+      - {series: 'keelson_witness_usable{job="kube-etcd", instance="c"}', values: '1 0x10'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 8m
         exp_samples:
-          - {labels: 'ALERTS{alertname="KeelsonRunningAlone", alertstate="firing", severity="critical", job="keelson", instance="a"}', value: 1}
-          - {labels: 'ALERTS{alertname="KeelsonWitnessUnusable", alertstate="firing", severity="warning", job="keelson", instance="c"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonRunningAlone", alertstate="firing", severity="critical", job="kube-etcd", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonWitnessUnusable", alertstate="firing", severity="warning", job="kube-etcd", instance="c"}', value: 1}
 
   - name: elections again and again, and a single one
     interval: 1m
     input_series:
-      - {series: 'etcd_server_leader_changes_seen_total{job="keelson", instance="a"}', values: '1+1x30'}
-      - {series: 'etcd_server_leader_changes_seen_total{job="keelson", instance="b"}', values: '1x9 2x20'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="a"}', values: '1x30'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="b"}', values: '1x30'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="kube-etcd", instance="a"}', values: '1+1x30'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="kube-etcd", instance="b"}', values: '1x9 2x20'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 25m
         exp_samples:
-          - {labels: 'ALERTS{alertname="KeelsonLeaderChanges", alertstate="firing", severity="warning", job="keelson", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonLeaderChanges", alertstate="firing", severity="warning", job="kube-etcd", instance="a"}', value: 1}
 
   - name: one in ten puts fails, and one in a hundred ranges; what a client got wrong does not count
     interval: 1m
     input_series:
-      - {series: 'grpc_server_handled_total{job="keelson", instance="a", grpc_type="unary", grpc_method="Put", grpc_code="OK"}', values: '0+90x30'}
-      - {series: 'grpc_server_handled_total{job="keelson", instance="a", grpc_type="unary", grpc_method="Put", grpc_code="Unavailable"}', values: '0+10x30'}
-      - {series: 'grpc_server_handled_total{job="keelson", instance="a", grpc_type="unary", grpc_method="Range", grpc_code="OK"}', values: '0+99x30'}
-      - {series: 'grpc_server_handled_total{job="keelson", instance="a", grpc_type="unary", grpc_method="Range", grpc_code="Unavailable"}', values: '0+1x30'}
-      - {series: 'grpc_server_handled_total{job="keelson", instance="a", grpc_type="unary", grpc_method="Txn", grpc_code="InvalidArgument"}', values: '0+10x30'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="a"}', values: '1x30'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="b"}', values: '1x30'}
+      - {series: 'grpc_server_handled_total{job="kube-etcd", instance="a", grpc_type="unary", grpc_method="Put", grpc_code="OK"}', values: '0+90x30'}
+      - {series: 'grpc_server_handled_total{job="kube-etcd", instance="a", grpc_type="unary", grpc_method="Put", grpc_code="Unavailable"}', values: '0+10x30'}
+      - {series: 'grpc_server_handled_total{job="kube-etcd", instance="a", grpc_type="unary", grpc_method="Range", grpc_code="OK"}', values: '0+99x30'}
+      - {series: 'grpc_server_handled_total{job="kube-etcd", instance="a", grpc_type="unary", grpc_method="Range", grpc_code="Unavailable"}', values: '0+1x30'}
+      - {series: 'grpc_server_handled_total{job="kube-etcd", instance="a", grpc_type="unary", grpc_method="Txn", grpc_code="InvalidArgument"}', values: '0+10x30'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
@@ -89,8 +96,10 @@ tests:
   - name: alarms, of which three nodes tell, and disks
     interval: 1m
     input_series:
-      - {series: 'etcd_debugging_server_alarms{job="keelson", instance="a", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
-      - {series: 'etcd_debugging_server_alarms{job="keelson", instance="b", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="a"}', values: '1x30'}
+      - {series: 'keelson_build_info{job="kube-etcd", instance="b"}', values: '1x30'}
+      - {series: 'etcd_debugging_server_alarms{job="kube-etcd", instance="a", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
+      - {series: 'etcd_debugging_server_alarms{job="kube-etcd", instance="b", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
       - {series: 'keelson_damaged_values{instance="a"}', values: '0x30'}
       - {series: 'keelson_damaged_values{instance="b"}', values: '0x5 1x5 0x20'}
       - {series: 'keelson_disk_full{instance="a"}', values: '1x30'}

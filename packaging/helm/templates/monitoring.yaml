@@ -11,7 +11,7 @@ spec:
       {{- include "keelson.selector" . | nindent 6 }}
   podMetricsEndpoints:
   - port: metrics
-    relabelings: # the alerts and the dashboard select by job, and group by cluster
+    relabelings: # etcd's alerts select by job, and keelson's group by cluster
     - {action: replace, targetLabel: job, replacement: keelson-etcd}
     - {action: replace, targetLabel: cluster, replacement: {{ printf "%s/%s" .Release.Namespace .Release.Name | quote }}}
     - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_name], separator: /}
