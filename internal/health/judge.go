@@ -46,6 +46,7 @@ func (r *Report) Judge() {
 		r.judgeMemory(&r.Nodes[i])
 		r.judgeRetention(&r.Nodes[i])
 		r.judgeLazySync(&r.Nodes[i])
+		r.judgeHeartbeat(&r.Nodes[i])
 		r.judgeClients(&r.Nodes[i])
 	}
 	r.judgeClocks()
@@ -434,7 +435,7 @@ func (r *Report) addNotes() {
 		r.warn("unprotected", nil, "The data is in memory only, and is lost when the server stops.", "")
 	}
 	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
-		r.warn(twoVoters, nil, "A cluster of two voting nodes stops when either fails.", "To change that, add a witness: see docs/two-nodes.md.")
+		r.warn("two-voters", nil, "A cluster of two voting nodes stops when either fails.", "To change that, add a witness: see docs/two-nodes.md.")
 	}
 	with := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && *n.NamesWitness })
 	without := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && !*n.NamesWitness })

@@ -141,6 +141,8 @@ type Node struct {
 	Purge        *Purge               `json:"purge,omitempty"`          // nil for an older release
 	Witness      *Witness             `json:"witness,omitempty"`
 
+	HeartbeatError string `json:"heartbeat_error,omitempty"` // of the latest call of its --heartbeat-url; hidden from tenants
+
 	Progress Progress `json:"progress,omitzero"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size

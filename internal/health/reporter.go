@@ -61,6 +61,9 @@ func WithoutWitness(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, noWitnessKey, "true")
 }
 
+// periodicKey marks a report for a Monitor, for which a recent test of the witness is enough.
+const periodicKey = "keelson-periodic"
+
 // share returns a context for a step that may take a fraction of the time that is left.
 func share(ctx context.Context, fraction float64) (context.Context, context.CancelFunc) {
 	left := maxWait
@@ -84,8 +87,6 @@ type Reporter struct {
 	Progress   func() Progress // may be nil
 	Dirs       []string        // that hold its data; may be empty strings
 
-	gathering atomic.Int32 // reports that are reading Metrics, which is no scrape
-
 	Acknowledge func(context.Context) // clears the notices of Origin, and an alarm NOSPACE that would stay
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
@@ -98,6 +99,7 @@ type Reporter struct {
 	Formation  func() (size int, rival string)
 	History    func() uint64
 	MovedTo    func() []string
+	witnessed  atomic.Pointer[witnessTest]          // the latest
 	peersHad   atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
 
 	// Only on a shared database.
@@ -111,22 +113,47 @@ type Reporter struct {
 // Report returns the facts as JSON, before ctx's deadline whatever the others do. If user is not
 // empty, the report names no other user.
 func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte, error) {
+	r, err := p.gather(ctx, alone, user)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(r)
+}
+
+// Judge returns the report that keelson status would print.
+func (p *Reporter) Judge(ctx context.Context) *Report {
+	r, err := p.gather(metadata.NewIncomingContext(ctx, metadata.Pairs(periodicKey, "true")), false, "")
+	if err != nil {
+		r = new(Report)
+		r.add("unchecked", nil, "The server cannot check itself: "+describe(err)+".", "Run keelson status.").Unknown = true
+	}
+	r.Judge()
+	return r
+}
+
+// relayed reports whether a request has a key, and returns a context that passes it on to the other nodes.
+func relayed(ctx context.Context, key string) (context.Context, bool) {
+	if len(metadata.ValueFromIncomingContext(ctx, key)) == 0 {
+		return ctx, false
+	}
+	return metadata.AppendToOutgoingContext(ctx, key, "true"), true
+}
+
+func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report, error) {
 	ctx, cancel := share(ctx, 0.8)
 	defer cancel()
 	r := Report{Time: time.Now().UTC(), Datastore: p.Datastore, ClusterID: FormatID(p.ClusterID()), Via: p.Self.ID}
 	self := p.Self
 	if len(metadata.ValueFromIncomingContext(ctx, settingsOnlyKey)) > 0 {
 		r.Nodes = []Node{self}
-		return json.Marshal(r)
+		return &r, nil
 	}
 	ctx, err := p.acknowledge(ctx, user)
 	if err != nil {
 		return nil, err
 	}
-	noWitness := len(metadata.ValueFromIncomingContext(ctx, noWitnessKey)) > 0
-	if noWitness {
-		ctx = WithoutWitness(ctx)
-	}
+	ctx, noWitness := relayed(ctx, noWitnessKey)
+	ctx, periodic := relayed(ctx, periodicKey)
 	p.addProgress(&self) // first, because a large answer can break a bad link
 	var asking sync.WaitGroup
 	if p.Members != nil {
@@ -149,7 +176,7 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	defer stop()
 	var w witness.State
 	if p.Witness != nil && !noWitness {
-		asking.Go(func() { w = p.Witness(reading) })
+		asking.Go(func() { w = p.testWitness(reading, periodic) })
 	}
 	if p.TokenIDs != nil {
 		self.TokenIDs = p.TokenIDs()
@@ -183,7 +210,7 @@ func (p *Reporter) Report(ctx context.Context, alone bool, user string) ([]byte,
 	if user != "" {
 		r.hideLocations()
 	}
-	return json.Marshal(r)
+	return &r, nil
 }
 
 func (p *Reporter) addProgress(n *Node) {
@@ -204,17 +231,23 @@ func (p *Reporter) fence(ctx context.Context) error {
 	return err
 }
 
-// read adds this server's facts to n.
-func (p *Reporter) read(n *Node) (Metrics, error) {
-	p.gathering.Add(1)
+func (p *Reporter) metrics() (Metrics, error) {
 	families, err := p.Metrics.Gather()
-	p.gathering.Add(-1)
 	if err != nil {
 		return nil, fmt.Errorf("gather the metrics: %w", err)
 	}
-	m := make(Metrics)
+	m := make(Metrics, len(families))
 	for _, f := range families {
 		m[f.GetName()] = f
+	}
+	return m, nil
+}
+
+// read adds this server's facts to n.
+func (p *Reporter) read(n *Node) (Metrics, error) {
+	m, err := p.metrics()
+	if err != nil {
+		return nil, err
 	}
 	n.ReadMetrics(m)
 	n.State, n.Complete = Up, true

@@ -8,9 +8,6 @@ import (
 // warningFrom begins the note for a warning about one server.
 const warningFrom = "Warning from "
 
-// twoVoters is the code of the warning about two nodes without a witness.
-const twoVoters = "two-voters"
-
 // warn adds a warning, and its note. If n is not nil, text continues a sentence about that server.
 func (r *Report) warn(code string, n *Node, text, next string) {
 	w := Problem{Code: code, Text: text, Next: next}
@@ -56,6 +53,14 @@ func (r *Report) judgeExposure() {
 		r.warn("unprotected", n, "every copy of the data is on one disk.", next)
 	case r.Datastore == Cluster && r.count(mayBackUp) == 0:
 		r.warn("unprotected", nil, "The cluster has no backup, and a wrong deletion reaches every node.", next)
+	}
+}
+
+// judgeHeartbeat only warns, because a problem would stop the calls that clear it.
+func (r *Report) judgeHeartbeat(n *Node) {
+	if n.HeartbeatError != "" {
+		r.warn("heartbeat", n, "it cannot call its --heartbeat-url: "+n.HeartbeatError+".",
+			"Check that URL and the network. This clears with the next call that succeeds.")
 	}
 }
 

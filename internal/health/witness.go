@@ -1,9 +1,11 @@
 package health
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
@@ -32,6 +34,31 @@ type Witness struct {
 // SeaweedWitness is the warning about a witness on SeaweedFS.
 const SeaweedWitness = "the witness is on SeaweedFS, which by default does not sync before it answers, " +
 	"so a power cut there can lose acknowledged writes: use other storage for --witness"
+
+// witnessTest is a result of Reporter.Witness.
+type witnessTest struct {
+	witness.State
+	at time.Time
+}
+
+// holds reports whether the test has passed recently, and the node's own use of the witness shows no change.
+func (t *witnessTest) holds(metrics func() (Metrics, error)) bool {
+	if t == nil || time.Since(t.at) > time.Hour || t.ID == 0 || t.Err != nil || t.Alone || t.Refuses || t.Wanted != "" {
+		return false
+	}
+	m, _ := metrics() // without them, the witness is tested
+	return m.value("keelson_witness_usable") > 0 && m.value("keelson_witness_running_alone") == 0
+}
+
+// testWitness spares periodic reports most tests, since a test writes.
+func (p *Reporter) testWitness(ctx context.Context, periodic bool) witness.State {
+	if last := p.witnessed.Load(); periodic && last.holds(p.metrics) {
+		return last.State
+	}
+	state := p.Witness(ctx)
+	p.witnessed.Store(&witnessTest{state, time.Now()})
+	return state
+}
 
 func witnessOf(s witness.State) *Witness {
 	if s.Location == "" {

@@ -35,8 +35,6 @@ func Discard(ctx context.Context, blobs Blobs, log *logrus.Entry) {
 
 // Run writes what could not be written earlier, and drops what has expired, until ctx ends.
 func (a *Archive) Run(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for seconds := 0; ctx.Err() == nil; seconds++ {
 		p := a.visible.Load()
 		due := seconds == 0 || seconds%60 == 0 && (p.active || p.opened != nil)
@@ -44,7 +42,7 @@ func (a *Archive) Run(ctx context.Context) {
 			a.tidy(ctx)
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(jobs.UntilTick()):
 		case <-ctx.Done():
 		}
 	}

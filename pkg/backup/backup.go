@@ -333,7 +333,7 @@ func (b *Backups) sleep(ctx context.Context, d time.Duration) bool {
 	defer b.idle.Store(false)
 	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped(); {
 		select {
-		case <-time.After(min(time.Until(end), time.Second)):
+		case <-time.After(min(time.Until(end), jobs.UntilTick())):
 		case <-ctx.Done():
 		}
 	}

@@ -110,12 +110,15 @@ func newRoot(args, environ []string) *cobra.Command {
 			if showVersion {
 				return printVersion(cmd, isEtcd())
 			}
-			typed := cmd.Flags().Changed("datastore")
+			typed, typedHeartbeat := cmd.Flags().Changed("datastore"), c.Server.HeartbeatURL != ""
 			if err := c.Load(cmd.Flags(), environ); err != nil {
 				return err
 			}
 			if typed && drivers.HasSecret(c.Server.Datastore) {
 				c.Warnings = append(c.Warnings, cli.PasswordWarning(c.Server.Datastore))
+			}
+			if typedHeartbeat {
+				c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
 			}
 			return serve.Run(cmd.Context(), c)
 		},

@@ -189,6 +189,8 @@ func (c *Config) diagnosticFlags(f *pflag.FlagSet) {
 	listVar(f, &l.Outputs, "log-outputs", "where to write the log: stderr, stdout or `files`")
 	f.DurationVar(&c.Server.WarningUnaryRequestDuration, "warning-unary-request-duration", c.Server.WarningUnaryRequestDuration, "log a request that takes longer than this `time`; 0 disables this logging")
 	f.Var((*metricsValue)(&c.Server.ExtensiveMetrics), "metrics", "`detail` of the metrics: basic, or extensive to add a latency histogram per method")
+	f.StringVar(&c.Server.HeartbeatURL, "heartbeat-url", "", "secret `URL` to call every minute while keelson finds no problem, "+
+		"so that a service such as Healthchecks or Uptime Kuma alerts you when the calls stop")
 	f.BoolVar(&c.Server.EnablePprof, "enable-pprof", false, "serve /debug/pprof/ on the client and metrics URLs")
 	t := &c.Server.Tracing
 	f.BoolVar(&t.Enable, "enable-distributed-tracing", false, "send traces of requests to an OpenTelemetry collector")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/health/ping"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -186,6 +187,9 @@ type Config struct {
 	// MetricsRegisterer, if set, also receives the server's metrics while it runs. Their names all begin with
 	// keelson_ there, so that they cannot collide with those of an etcd in the same program.
 	MetricsRegisterer prometheus.Registerer
+
+	// HeartbeatURL, if set, is called every minute while the server finds no problem (--heartbeat-url). It is a secret.
+	HeartbeatURL string
 }
 
 // TLS is how https and unixs URLs are secured.
@@ -211,6 +215,7 @@ type settings struct {
 	origins        *http.CrossOriginProtection // of CORS
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
 	policy         compactor.Policy
+	pinger         *ping.Pinger // nil without HeartbeatURL
 	backups        *service.Service
 	protection     *protection.Monitor
 	memory         memlimit.Parts
@@ -288,7 +293,10 @@ func (c Config) resolve() (*settings, error) {
 	if s.Logger == nil {
 		s.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	for _, step := range []func() error{s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate} {
+	for _, step := range []func() error{
+		s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits,
+		s.validateData, s.resolveBackup, s.resolveHeartbeat, s.Tracing.validate,
+	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 		}

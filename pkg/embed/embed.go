@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
@@ -40,7 +41,8 @@ type Server struct {
 	backend   *backend
 	api       *server.Server
 	reporter  *health.Reporter
-	findings  *health.Findings
+	monitor   *health.Monitor
+	registry  *prometheus.Registry
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
 	traces    *traces          // nil: none are exported

@@ -10,7 +10,7 @@ import (
 
 // shareMetrics implements Config.MetricsRegisterer.
 func (s *Server) shareMetrics() {
-	host, metrics := s.set.MetricsRegisterer, hostMetrics{s.reporter.Metrics}
+	host, metrics := s.set.MetricsRegisterer, hostMetrics{s.registry}
 	if host == nil {
 		return
 	}

@@ -47,10 +47,6 @@ func newRegistry(b *backend) *prometheus.Registry {
 		Namespace: "keelson", Name: "log_dropped_lines_total",
 		Help: "Log lines that were dropped because an output was blocked, too slow or failing.",
 	}, func() float64 { return float64(outbox.DroppedLines()) }))
-	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "keelson", Name: "damaged_values",
-		Help: "Damaged values that reads have found since the server started, and that are not yet compacted.",
-	}, func() float64 { return float64(b.newest().store.DamagedValues()) }))
 	if b.history != nil {
 		registry.MustRegister(
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -63,8 +59,18 @@ func newRegistry(b *backend) *prometheus.Registry {
 			}, func() float64 { return float64(max(0, b.history.Stats().Oldest.Unix())) }),
 		)
 	}
-	registry.MustRegister(b.jobs.Collectors()...)
 	registry.MustRegister(fileDescriptors()...)
+	return registry
+}
+
+// newFactsRegistry returns a registry for the metrics that a health report reads. The timer would pay for any others.
+func newFactsRegistry(b *backend) *prometheus.Registry {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "keelson", Name: "damaged_values",
+		Help: "Damaged values that reads have found since the server started, and that are not yet compacted.",
+	}, func() float64 { return float64(b.newest().store.DamagedValues()) }))
+	registry.MustRegister(b.jobs.Collectors()...)
 	registry.MustRegister(b.data.Metrics()...)
 	return registry
 }

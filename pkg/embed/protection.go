@@ -56,6 +56,9 @@ func (s *Server) describeProtection(n *health.Node) {
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.Purge = s.backend.newest().describePurge()
 	n.Origin = s.set.backups.Origin()
+	if s.set.pinger != nil {
+		n.HeartbeatError = s.set.pinger.Failure()
+	}
 	if h := s.backend.history; h != nil && h.Active() {
 		stats := h.Stats()
 		n.Archive = &health.Archive{

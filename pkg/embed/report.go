@@ -46,6 +46,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	p.Acknowledge = func(ctx context.Context) {
 		s.set.backups.Acknowledge(ctx)
 		s.disarmStaleAlarms(ctx)
+		s.CheckHealth()
 	}
 	p.Self.Protection = &health.Protection{Has: s.set.protection.Has}
 	if s.set.place.Directory() == "" {

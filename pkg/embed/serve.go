@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/health"
@@ -33,15 +34,16 @@ func clientConns(maxFiles int) int {
 // build makes the servers; nothing is served yet.
 func (s *Server) build() error {
 	set := s.set
-	registry := newRegistry(s.backend)
-	registry.MustRegister(expiryCollector{s}, set.protection.Missing)
-	err := set.backups.Attach(s.backend.forBackups(), registry)
+	registry, facts, reported := newRegistry(s.backend), newFactsRegistry(s.backend), prometheus.NewRegistry()
+	facts.MustRegister(expiryCollector{s})
+	err := set.backups.Attach(s.backend.forBackups(), facts)
 	if err != nil {
 		return err
 	}
-	s.reporter = s.newReporter(registry)
-	s.findings = health.NewFindings(s.reporter)
-	registry.MustRegister(s.findings)
+	reported.MustRegister(facts)
+	s.registry, s.reporter = registry, s.newReporter(reported)
+	s.monitor = health.NewMonitor(s.reporter.Judge)
+	registry.MustRegister(facts, set.protection.Missing, s.monitor)
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Report:               s.reporter.Report,
@@ -67,6 +69,7 @@ func (s *Server) build() error {
 		SlowRequest:          set.WarningUnaryRequestDuration,
 		ExtensiveMetrics:     set.ExtensiveMetrics,
 		Registry:             registry,
+		StateRegistry:        reported,
 		Logger:               s.log,
 		Auth:                 server.AuthConfig{Tokens: set.AuthToken, BcryptCost: int(set.BcryptCost), ClientCertAuth: set.TLS.ClientCertAuth},
 	}
@@ -152,7 +155,7 @@ func (s *Server) serve() {
 	ready.setServing(true)
 	s.backend.run(ready.setServing, s.fail)
 	s.untilShutdown(s.watchSpace)
-	s.untilShutdown(s.findings.Run)
+	s.watchHealth()
 	s.set.backups.Start(s.backend.jobs.Context(context.Background()))
 }
 

@@ -240,13 +240,30 @@ func (m *rpcMetrics) succeeded(fullName string) int64 {
 
 // collectors returns all metrics of the server.
 func (s *Server) collectors() []prometheus.Collector {
-	return []prometheus.Collector{
+	return append(s.stateCollectors(),
 		s.rpcs, s.snapshots.seconds, s.defrags.seconds,
 		s.checks.healthOK, s.checks.healthFailed, s.checks.last, s.checks.total,
+	)
+}
+
+func (s *Server) stateCollectors() []prometheus.Collector {
+	return []prometheus.Collector{
 		prometheus.CollectorFunc(s.collectState),
 		collector{s.collectMembers, []*prometheus.Desc{knownPeers, alarms}},
 		collector{s.collectUsers, []*prometheus.Desc{usedBytes, quotaBytes, openBytes, userLeases}},
 	}
+}
+
+func (s *Server) registerMetrics() (err error) {
+	for _, c := range s.collectors() {
+		err = errors.Join(err, s.cfg.Registry.Register(c))
+	}
+	if s.cfg.StateRegistry != nil {
+		for _, c := range s.stateCollectors() {
+			err = errors.Join(err, s.cfg.StateRegistry.Register(c))
+		}
+	}
+	return err
 }
 
 // collector is a prometheus.CollectorFunc for metrics that may have no series at first.

@@ -172,6 +172,9 @@ type Config struct {
 	Registry         *prometheus.Registry
 	ExtensiveMetrics bool
 
+	// StateRegistry, if set, also gets the metrics of the server's state, without those of each method.
+	StateRegistry prometheus.Registerer
+
 	// Traces receives the spans of requests; nil traces nothing. Without TraceRoots, only
 	// requests that come with a recorded trace are traced.
 	Traces     trace.TracerProvider
@@ -280,10 +283,8 @@ func New(cfg Config) (*Server, error) {
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	for _, c := range s.collectors() {
-		if err := cfg.Registry.Register(c); err != nil {
-			return nil, fmt.Errorf("server: register metrics: %w", err)
-		}
+	if err := s.registerMetrics(); err != nil {
+		return nil, fmt.Errorf("server: register metrics: %w", err)
 	}
 	return s, nil
 }

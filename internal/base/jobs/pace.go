@@ -37,3 +37,7 @@ func (l *Limiter) Allow(reason string, interval time.Duration) bool {
 	l.reason, l.at = reason, time.Now()
 	return true
 }
+
+// UntilTick returns the time until the clock's next whole second. Loops that poll every second wait for that, and so
+// share one wakeup: an idle server spends most of its CPU time on waking up.
+func UntilTick() time.Duration { return time.Second - time.Duration(time.Now().Nanosecond()) }

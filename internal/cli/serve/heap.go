@@ -103,9 +103,9 @@ func manageHeap(done <-chan struct{}) {
 		default:
 		}
 	})
-	for tick := time.Tick(time.Second); ; {
+	for {
 		select {
-		case <-tick:
+		case <-time.After(jobs.UntilTick()):
 		case <-chores:
 			metrics.Read(samples)
 			set(policy.percent(samples[0].Value.Uint64(), true))

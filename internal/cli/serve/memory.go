@@ -13,6 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/memlimit"
@@ -102,14 +103,13 @@ func watchMemoryPressure(log *logrus.Entry, budgets int64, done <-chan struct{})
 	defer health.MemoryAllowed.Store(0)
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
 	var logged int64
-	tick := time.Tick(time.Second)
 	var p pressure
 	for second := 0; ; second++ {
 		if second%limitCheckSeconds == 0 {
 			health.MemoryAllowed.Store(allowedIfLess(memlimit.Find(os.DirFS("/")), debug.SetMemoryLimit(-1), budgets))
 		}
 		select {
-		case <-tick:
+		case <-time.After(jobs.UntilTick()):
 		case <-done:
 			return
 		}

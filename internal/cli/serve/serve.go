@@ -96,12 +96,11 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	started()
 	hangups.server.Store(server)
 	notifyReady(ctx, log, server)
-	select {
-	case <-ctx.Done():
+	notifyVerdicts(ctx, log, server)
+	if ctx.Err() != nil {
 		// A second signal from here on ends the process at once.
 		restore()
 		log.Info("stopping after in-flight requests finish; a second signal stops at once")
-	case <-server.Done():
 	}
 	notify(log, daemon.SdNotifyStopping)
 	switch err := server.Close(); {

@@ -53,6 +53,7 @@ func (h *hangupHandler) reload() {
 	server, done := h.server.Load(), func() {}
 	err := h.reopen()
 	if server != nil {
+		defer server.CheckHealth()
 		done = notifyReloading(h.log, server)
 		err = errors.Join(err, server.CheckCertificates())
 	}

@@ -56,6 +56,20 @@ func notifyReady(ctx context.Context, log *logrus.Entry, server *embed.Server) {
 	}
 }
 
+// notifyVerdicts keeps the line of systemctl status current, until server or ctx ends.
+func notifyVerdicts(ctx context.Context, log *logrus.Entry, server *embed.Server) {
+	for {
+		select {
+		case verdict := <-server.Verdicts():
+			notify(log, "STATUS="+verdict+" (serving "+strings.Join(server.Endpoints(), " ")+")")
+		case <-ctx.Done():
+			return
+		case <-server.Done():
+			return
+		}
+	}
+}
+
 // notifications wait here while systemd does not read its socket. A timeout would lose READY=1.
 var notifications outbox.Queue
 

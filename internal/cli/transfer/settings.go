@@ -44,7 +44,7 @@ func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) 
 	s.Flags.VisitAll(func(f *pflag.Flag) {
 		if value := cli.FlagText(f); f.Changed && drivers.HasSecret(value) {
 			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`
-		} else if f.Changed {
+		} else if f.Changed && f.Name != "heartbeat-url" { // a secret that only a server needs
 			s.typed += " --" + f.Name + "=" + shellquote.Word(value)
 		}
 	})

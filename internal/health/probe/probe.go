@@ -112,6 +112,10 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 	for _, a := range answers {
 		switch {
 		case a.report == r:
+		case errors.Is(a.err, rpctypes.ErrPermissionDenied):
+			r.Problems = append(r.Problems, health.Problem{
+				Code: "login", Text: a.endpoint + ": permission denied.", Unknown: true, Next: "Run this command as a user with the role root.",
+			})
 		case errors.Is(a.err, ErrLogin):
 			r.Problems = append(r.Problems, health.Problem{
 				Code: "login", Text: a.err.Error() + ".", Unknown: true, Next: "Set --user and ETCDCTL_PASSWORD, or --cert and --key.",

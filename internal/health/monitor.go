@@ -1,0 +1,146 @@
+package health
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/pkg/printable"
+)
+
+// docs/monitoring.md states these times.
+const (
+	checkInterval     = 30 * time.Second
+	recheckInterval   = 10 * time.Second // after the start, and after a change that is not confirmed yet
+	heartbeatInterval = time.Minute
+	checkTimeout      = 20 * time.Second
+)
+
+// Monitor judges a server on a timer, and passes the result on to the log, the metrics and its channels. It never
+// waits for their readers. A problem begins or ends once two checks in a row agree, so an election is no news.
+type Monitor struct {
+	Verdicts chan string   // has the newest verdict that was not received yet, as one line
+	Beats    chan struct{} // gets a signal every heartbeatInterval while there is no problem
+
+	judge    func(context.Context) *Report
+	asked    chan struct{} // 1 buffered
+	findings atomic.Pointer[[]finding]
+
+	// These belong to Run.
+	previous []Problem // of the last check
+	open     []Problem // logged as begun
+	verdict  string
+	beaten   time.Time
+}
+
+// NewMonitor returns a Monitor of the reports that judge returns.
+func NewMonitor(judge func(context.Context) *Report) *Monitor {
+	m := &Monitor{judge: judge, Verdicts: make(chan string, 1), Beats: make(chan struct{}, 1), asked: make(chan struct{}, 1)}
+	m.findings.Store(new([]finding))
+	return m
+}
+
+// Check makes the next check and heartbeat due now.
+func (m *Monitor) Check() {
+	select {
+	case m.asked <- struct{}{}:
+	default:
+	}
+}
+
+// Run checks until ctx ends.
+func (m *Monitor) Run(ctx context.Context, log *logrus.Entry) {
+	for pause := recheckInterval; ; {
+		select {
+		case <-time.After(pause):
+		case <-m.asked:
+			m.beaten = time.Time{}
+		case <-ctx.Done():
+			return
+		}
+		checking, cancel := context.WithTimeout(ctx, checkTimeout)
+		r := m.judge(checking)
+		cancel()
+		if ctx.Err() != nil { // a shutdown is no problem
+			return
+		}
+		m.findings.Store(new(r.findings()))
+		m.beat(r)
+		pause = recheckInterval
+		if settled := m.track(r.Problems, log); settled {
+			pause = checkInterval
+		}
+		m.announce(r)
+	}
+}
+
+// beat also withdraws a signal that a slow reader has not taken yet.
+func (m *Monitor) beat(r *Report) {
+	if r.Verdict != OK {
+		drain(m.Beats)
+	} else if time.Since(m.beaten) >= heartbeatInterval {
+		m.beaten = time.Now()
+		drain(m.Beats)
+		m.Beats <- struct{}{}
+	}
+}
+
+func drain[T any](c chan T) {
+	select {
+	case <-c:
+	default:
+	}
+}
+
+// in ignores the text, which has times and sizes.
+func (p Problem) in(list []Problem) bool {
+	return slices.ContainsFunc(list, func(o Problem) bool { return o.Code == p.Code && o.Node == p.Node })
+}
+
+// track logs the problems that have begun or ended, and reports whether no change awaits its confirmation.
+func (m *Monitor) track(found []Problem, log *logrus.Entry) (settled bool) {
+	var open []Problem
+	settled = true
+	for _, p := range found {
+		switch {
+		case p.in(m.open):
+			open = append(open, p)
+		case p.in(m.previous):
+			open = append(open, p)
+			log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text, "next": p.Next}).Error("a problem has begun")
+		default:
+			settled = false
+		}
+	}
+	for _, p := range m.open {
+		switch {
+		case p.in(found):
+		case p.in(m.previous):
+			open, settled = append(open, p), false
+		default:
+			log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text}).Info("a problem has ended")
+		}
+	}
+	m.previous, m.open = found, open
+	return settled
+}
+
+func (m *Monitor) announce(r *Report) {
+	verdict := "All is well."
+	switch {
+	case len(m.open) > 0:
+		verdict = plural(len(m.open), "problem") + " found: " + printable.Line(m.open[0].Text) + " Run keelson status."
+	case r.Verdict != OK: // not confirmed yet
+		return
+	case len(r.Warnings) > 0:
+		verdict = "Healthy, with " + plural(len(r.Warnings), "warning") + ". Run keelson status."
+	}
+	if verdict != m.verdict {
+		m.verdict = verdict
+		drain(m.Verdicts)
+		m.Verdicts <- verdict
+	}
+}

@@ -1,0 +1,128 @@
+// Package ping calls the URL of a monitoring service that raises an alarm when the calls stop.
+// Anyone who knows that URL can silence the alarm, so no error or log line has more of it than its host.
+package ping
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/secretfile"
+)
+
+const (
+	timeout      = 25 * time.Second
+	maxRedirects = 5
+
+	// unknownCheck is what Healthchecks answers, with status 200, to a mistyped URL.
+	unknownCheck = "OK (not found)"
+)
+
+// Pinger calls one URL. It is safe for concurrent use.
+type Pinger struct {
+	url     string
+	client  http.Client
+	failure atomic.Value // a string; see Failure
+}
+
+// New checks the URL, and does not call it.
+func New(address string) (*Pinger, error) {
+	address = secretfile.Trim(address)
+	u, err := url.Parse(address)
+	web := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !web || u.Hostname() == "" || strings.Contains(address, " ") {
+		return nil, errors.New("use one http:// or https:// URL, without spaces")
+	}
+	dialer := &lookup.Dialer{Timeout: timeout, KeepAlive: -1} // probes would cost more traffic than the calls
+	transport := &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, TLSHandshakeTimeout: timeout, DisableCompression: true,
+		TLSClientConfig: &tls.Config{ClientSessionCache: tls.NewLRUClientSessionCache(2)},
+	}
+	return &Pinger{url: address, client: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: checkRedirect}}, nil
+}
+
+func checkRedirect(next *http.Request, earlier []*http.Request) error {
+	next.Header.Del("Referer")
+	if len(earlier) > maxRedirects {
+		return http.ErrUseLastResponse
+	}
+	return nil
+}
+
+// Failure returns why the latest call has failed, or "".
+func (p *Pinger) Failure() string {
+	cause, _ := p.failure.Load().(string)
+	return cause
+}
+
+// Run calls the URL for each signal, until ctx ends. It logs when the calls begin to fail, and when they work again.
+func (p *Pinger) Run(ctx context.Context, due <-chan struct{}, log *logrus.Entry) {
+	defer p.client.CloseIdleConnections()
+	for {
+		select {
+		case <-due:
+		case <-ctx.Done():
+			return
+		}
+		cause := p.call(ctx)
+		if cause != "" { // a router may have dropped the idle connection
+			cause = p.call(ctx)
+		}
+		switch failed := p.Failure() != ""; {
+		case ctx.Err() != nil:
+			return
+		case cause != "" && !failed:
+			log.WithField("error", cause).Warn("cannot call --heartbeat-url; trying again every minute")
+		case cause == "" && failed:
+			log.Info("--heartbeat-url answers again")
+		}
+		p.failure.Store(cause)
+	}
+}
+
+// call returns the cause of a failure, or "".
+func (p *Pinger) call(ctx context.Context) string {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url, http.NoBody)
+	if err != nil {
+		return describe(err)
+	}
+	req.Header.Set("User-Agent", "keelson")
+	resp, err := p.client.Do(req)
+	if err != nil {
+		return describe(err)
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // the call has arrived
+	switch {
+	case resp.StatusCode/100 != 2:
+		return fmt.Sprintf("the service answers %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+	case string(body) == unknownCheck:
+		return "the service does not know this URL"
+	}
+	return ""
+}
+
+// describe quotes only those errors that cannot repeat the URL.
+func describe(err error) string {
+	if cause, ok := errors.AsType[*net.OpError](err); ok {
+		return cause.Error()
+	}
+	if cause, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return cause.Error()
+	}
+	if cause, ok := errors.AsType[net.Error](err); ok && cause.Timeout() {
+		return "no answer in time"
+	}
+	return "the service or a proxy gives no valid answer"
+}
