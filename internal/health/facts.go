@@ -123,6 +123,9 @@ func (n *Node) ReadMetrics(m Metrics) {
 			Vanished: m.value(continuous+"vanished") > 0, Unopened: active > 0 && m.value(continuous+"timeline") == 0,
 		}
 	})
+	if m.value("keelson_backup_unconfirmed")+m.value(continuous+"data_lost") > 0 {
+		n.Keys = new(int(m.value("etcd_debugging_mvcc_keys_total")))
+	}
 }
 
 // usages returns the quotas of one user, or of all if user is empty.

@@ -24,6 +24,7 @@ type Origin struct {
 	Acknowledged []string        `json:"acknowledged,omitempty"`      // keys of notices that other servers may still report
 	Mixed        bool            `json:"mixed,omitempty"`             // other stores have snapshots in the same location
 	Inherited    time.Time       `json:"inherited_snapshot,omitzero"` // the newest from before a restore or move, until the data has its own
+	Restored     bool            `json:"restored,omitempty"`          // the data comes from a backup
 	Unread       bool            `json:"unread,omitempty"`            // no backup location has answered yet
 	Anonymous    bool            `json:"anonymous,omitempty"`         // it may restore only its own backups, and cannot recognize them
 	Leftovers    []string        `json:"leftovers,omitempty"`         // earlier IDs whose snapshots never expire, the oldest first
@@ -78,7 +79,7 @@ func (r *Report) judgeOrigin() {
 			case open.Kind == notice.Behind:
 				r.warn(string(open.Kind), nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
 					"If this is a separate site, give it its own backup location, and run keelson status --acknowledge. "+
-						"If it replaces that one, "+howToRestore(open))
+						"If it replaces that one, "+howToRestore(open)+atStake(open))
 			default:
 				text, next := r.explain(open)
 				if open.Kind == notice.Rollback && len(r.Nodes) > 1 && filepath.IsAbs(open.Backup) {
@@ -87,7 +88,7 @@ func (r *Report) judgeOrigin() {
 				if n.Origin.Mixed && n.Backup != nil {
 					text += " Other stores also have snapshots in " + n.Backup.Location + ", so check the origin of any that you restore."
 				}
-				r.add(string(open.Kind), nil, text, next+" To accept the current data, run: keelson status --acknowledge")
+				r.add(string(open.Kind), nil, text, next+" To accept the current data and keep its writes, run: keelson status --acknowledge")
 			}
 			seen = append(seen, open.Key())
 		}
@@ -124,7 +125,24 @@ func RestoreArguments(n notice.Notice) string {
 }
 
 func howToRestore(n notice.Notice) string {
-	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first)."
+	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first, and keeps a copy)."
+}
+
+// atStake follows the advice to go back to other data.
+func atStake(n notice.Notice) string {
+	if n.Changed == nil || n.Base == 0 { // of an earlier release
+		return " That discards the writes made here since."
+	}
+	return " That discards the writes made here since, to at least " + plural(*n.Changed, "key") + "."
+}
+
+// discardsAll follows the advice to restore over data that began empty.
+func (n *Node) discardsAll() string {
+	what := "what was"
+	if n.Keys != nil {
+		what = "the " + plural(*n.Keys, "key")
+	}
+	return "That discards " + what + " written since the empty start, but keeps a copy. "
 }
 
 func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }
@@ -135,18 +153,19 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 	case notice.Rollback:
 		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). "+
 				"Clients were made to list again.", state, n.Revision),
-			"To return to that state, without the writes since the rollback, " + howToRestore(n)
+			"To return to that state, " + howToRestore(n) + atStake(n)
 	case notice.Interim:
 		how := "restore its backup with the ID " + n.Series + ", if keelson snapshot list shows one."
 		if n.Backup != "" {
 			how = howToRestore(n)
 		}
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
-			"To return to the other data, correct --data-dir or --datastore, or " + how + " Otherwise restart kube-apiserver and the controllers."
+			"To return to the other data, correct --data-dir or --datastore, or " + how + atStake(n) +
+				" Otherwise restart kube-apiserver and the controllers."
 	case notice.ForeignRestore:
 		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
-			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset."
+			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset." + atStake(n)
 	}
 	return fmt.Sprintf("keelson found no data %s ago, and restored %s, whose origin is %s. Any writes after %s are lost.", ago, n.Backup, n.Origin, state),
-		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back."
+		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back." + atStake(n)
 }

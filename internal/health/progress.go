@@ -28,6 +28,7 @@ type Progress struct {
 	Takeover  *Takeover `json:"takeover,omitempty"`   // by which it became the leader
 
 	Handover *duty.Handover `json:"handover,omitempty"` // the last one by this server
+	Unable   []duty.Kind    `json:"unable,omitempty"`   // the duties that it could not take over
 	Slow     bool           `json:"slow,omitempty"`     // to write to a shared database
 }
 
@@ -78,6 +79,10 @@ func (r *Report) judgeProgress(n *Node) {
 	if n.Progress.Slow {
 		r.warn("instance-slow", n, "its link to the database or its CPU is slow, so it lets other instances write first.",
 			"Check that machine and its network. This clears a minute after the last slow write.")
+	}
+	if unable := n.Progress.Unable; len(unable) > 0 && n.Serving {
+		r.add("standby", n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), strings.Trim(fmt.Sprint(unable), "[]")),
+			`Fix the cause that "could not take over" names in its log. This clears within a minute.`)
 	}
 	if h := n.Progress.Handover; h != nil && r.Time.Sub(h.At) < day {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s handed over lease expiry and backups %s ago, because it made no progress with %s.",

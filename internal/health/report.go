@@ -106,6 +106,7 @@ type Node struct {
 	Quota int64 `json:"quota_bytes,omitempty"` // not positive: none
 	Disk  *Disk `json:"disk,omitempty"`
 
+	Keys        *int       `json:"keys,omitempty"`         // only after an empty start beside backups; hidden from tenants
 	Live        *int64     `json:"live_bytes,omitempty"`   // the current keys, if only they count toward the quota
 	Largest     []Resource `json:"largest,omitempty"`      // only near the quota
 	QuotaAlarms []string   `json:"quota_alarms,omitempty"` // the members whose NOSPACE clears by itself

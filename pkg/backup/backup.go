@@ -320,9 +320,7 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if !b.sleep(ctx, min(left, pause)) {
 			return next, false
 		}
-		if b.opt.Metrics.refused.Load() {
-			b.try(ctx)
-		}
+		b.retry(ctx)
 		b.makeRoom(ctx, 0)
 	}
 }
@@ -368,8 +366,9 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 				b.log.Debug("a backup is due; another server makes it, and this one only if that server stops")
 			}
 			other = true
+			jobs.Report(ctx, jobs.Backup, nil) // its earlier failures no longer matter
 			left := until.Sub(wallClock())
-			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) {
+			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) || b.madeElsewhere(ctx, at) {
 				return
 			}
 			continue
@@ -378,7 +377,8 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			err = b.checkOrigin(ctx)
 		}
 		if err == nil {
-			if b.recall(ctx); !b.last.Before(at) && !b.last.After(wallClock().Add(skew)) {
+			if b.exists(ctx, at) {
+				jobs.Report(ctx, jobs.Backup, nil)
 				return // another server has made it
 			}
 			err = b.backup(ctx)
@@ -403,6 +403,27 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		}
 		pause = min(2*pause, maxPause)
 	}
+}
+
+// exists reports whether the place has the backup that was due at a time.
+func (b *Backups) exists(ctx context.Context, due time.Time) bool {
+	b.recall(ctx)
+	return !b.last.Before(due) && !b.last.After(wallClock().Add(skew))
+}
+
+// madeElsewhere is exists for a process that makes no backup, so that none would clear its findings.
+func (b *Backups) madeElsewhere(ctx context.Context, due time.Time) bool {
+	b.retry(ctx)
+	if b.origin.unconfirmed() {
+		_ = b.checkOrigin(ctx) // the next round repeats it
+	}
+	if !b.exists(ctx, due) {
+		return false
+	}
+	if b.opt.Metrics.undeletable.Load() {
+		b.try(ctx)
+	}
+	return true
 }
 
 // list returns the backups of the data that was last identified, the oldest first.

@@ -30,6 +30,13 @@ func (b *Backups) try(ctx context.Context) {
 	}
 }
 
+// retry repeats a try that has failed.
+func (b *Backups) retry(ctx context.Context) {
+	if b.opt.Metrics.refused.Load() {
+		b.try(ctx)
+	}
+}
+
 // watchMount tells a hung share from a long backup, since a call to a file system has no timeout.
 // It leaves an idle share alone, whose disks may be asleep.
 func (b *Backups) watchMount(ctx context.Context) {

@@ -19,7 +19,7 @@ func (b *backend) progress() (p health.Progress) {
 	} else if b.set.place.Directory() != "" {
 		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"
 	}
-	p.Handover = b.judge.LastHandover()
+	p.Handover, p.Unable = b.judge.LastHandover(), b.judge.Unable()
 	p.PendingSeconds = max(p.PendingSeconds, b.newest().store.Pending().Seconds())
 	if p.Blocked == "" && p.PendingSeconds >= server.DefaultRequestTimeout.Seconds() {
 		p.Blocked = fmt.Sprintf("a write has waited over %v for %s", server.DefaultRequestTimeout, awaited)

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -58,4 +59,15 @@ func gapsIn(records []eventlog.Record, before *state) (gaps []pack.Gap) {
 // them when it was opened. Repairs and restores do not count.
 func (s *Store) Skipped() []pack.Gap {
 	return slices.DeleteFunc(slices.Clone(s.jumps), func(g pack.Gap) bool { return bump.IsRestore(g.After, g.Until) })
+}
+
+// ChangedSince returns the number of clients' keys that were written after a revision. Compacted deletions do not count.
+func (s *Store) ChangedSince(revision int64) (keys int) {
+	s.current().ascend(span{unbounded: true}, revision, func(e *entry) bool {
+		if e.last.main > revision && !strings.HasPrefix(e.key, rolemark.Reserved) {
+			keys++
+		}
+		return true
+	})
+	return keys
 }

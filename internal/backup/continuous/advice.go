@@ -36,7 +36,7 @@ func (s *Source) withLastRestorable(err error) error {
 func (t Timeline) Lacks(previous Timeline) string {
 	switch {
 	case !t.Restorable() || !previous.Restorable() || previous.unusedRestore() || t.Reason == reasonChosen:
-	case previous.Newest.Revision > t.Newest.Revision:
+	case previous.Newest.Revision > t.Newest.Revision && t.Reason != reasonRestored:
 		return fmt.Sprintf("timeline %d reaches revision %d, but a server then started on older data: "+
 			"to restore the higher revision, use keelson restore with --timeline=%[1]d", previous.Number, previous.Newest.Revision)
 	case t.Reason == reasonRestored && t.start.Data != "" && t.start.Data == previous.tip.Data: // a restore renames the data
@@ -82,12 +82,12 @@ func (s *Shipper) reportMissed(reason string, previous Timeline) {
 			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision, how)
 	default:
 		s.Log.Errorf("another server shipped writes after this data was restored from revision %d, so they are missing here: timeline %d reaches revision %d. "+
-			"To get them, stop both servers and run keelson restore with --timeline=%[2]d, which discards the current data",
-			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision)
+			"To get them, %s",
+			s.Seed.Parent.Revision, previous.Number, previous.Newest.Revision, how)
 	}
 }
 
 // restoreAdvice says how to replace a server's data with a restore that has these flags.
 func restoreAdvice(with string) string {
-	return "stop all servers and run keelson restore" + with + ", which replaces the current data"
+	return "stop all servers and run keelson restore" + with + ", which first counts the keys that you would lose, and keeps a copy"
 }

@@ -68,6 +68,9 @@ func (s *Shipper) attach(ctx context.Context) error {
 			return err
 		}
 		s.Metrics.Drill.Store(false)
+		if s.writer != 0 && s.Challenged != nil {
+			s.Challenged(ctx)
+		}
 		id, err := s.addClaim(ctx, b, false)
 		if err != nil {
 			return err
@@ -193,18 +196,20 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 	match, err := s.matchLog(ctx, newest)
 	revision, _ := s.Store.Revision()
 	o := observation{
-		log: match, sameData: newest.tip.Data == s.name, restored: bump.IsRestore(newest.Newest.Revision, revision),
+		log: match, sameData: newest.tip.Data == s.name,
 		imported: s.Seed.Imported && s.Seed.Data == s.name, written: revision > 1, shared: s.Shared, gap: s.gap,
 		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
 	o.migrated = s.NodeName != "" && strings.TrimSpace(s.NodeName) == lineage.MigratedName(newest.tip.Data)
 	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
-	if !o.sameData && s.WasAway != nil && s.WasAway(newest) {
-		o.restored = false
-	}
-	if err == nil && o.restored && !o.sameData {
-		o.restored, err = s.related(ctx, b)
+	raised := bump.IsRestore(newest.Newest.Revision, revision)
+	switch {
+	case o.sameData: // a repair keeps the name
+		o.restored = raised
+	case err != nil, s.WasAway != nil && s.WasAway(newest), o.migrated:
+	default:
+		o.restored, err = s.wasRestored(ctx, b, newest, raised)
 	}
 	return o, err
 }

@@ -13,7 +13,7 @@ const (
 type observation struct {
 	log      logMatch
 	sameData bool // the timeline has the name of this data
-	restored bool // the data comes from this backup, and a restore or a repair has raised its revision
+	restored bool // a restore or a repair has put this data in the place of the backup's
 	chosen   bool // the operator has discarded the data of the timeline for this data
 	imported bool // the data has come back from another datastore, with all its writes
 	migrated bool // likewise, as a new cluster that succeeds the timeline's data

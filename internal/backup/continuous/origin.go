@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // DataNames returns the names of the data that has shipped to the backup, the newest first.
@@ -50,20 +51,39 @@ func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool
 	return false, err
 }
 
-// related reports whether the server's data has shipped to b, or was restored from data that has.
-// If damage has left no name to compare with, any data is accepted.
-func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
+// wasRestored reports whether a restore has made the server's data to succeed that of b, as the data's name records.
+// If damage has left no name to compare with, any raised data is accepted.
+func (s *Shipper) wasRestored(ctx context.Context, b *Backup, newest Timeline, raised bool) (bool, error) {
 	names, err := b.DataNames(ctx)
-	if unreadable := b.unreadable.Load(); len(names) == 0 && unreadable != nil {
+	switch unreadable := b.unreadable.Load(); {
+	case len(names) == 0 && raised && unreadable != nil:
 		return false, unreadable
+	case len(names) == 0, slices.Contains(names, s.name): // the name counts only until the data has had the backup
+		return raised, err
 	}
 	// Only one node of a cluster may have a NodeName, and the leader may have changed since it asked.
-	if claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)); s.Shared && claim.Data == s.name {
-		return true, err
-	}
-	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
-		return name == s.name || lineage.Descends(s.name, name) || lineage.Descends(s.NodeName, name)
-	}), err
+	claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer))
+	asked := s.Shared && claim.Data == s.name
+	inPlace := s.isOrphan() && s.RanHere != nil && s.RanHere(newest.Series())
+	return asked || inPlace || slices.ContainsFunc(names, s.descendsFrom), err
+}
+
+func (s *Shipper) descendsFrom(name string) bool {
+	return lineage.Descends(s.name, name) || lineage.Descends(s.NodeName, name)
+}
+
+// isOrphan reports whether the data was restored from a snapshot of unknown origin.
+func (s *Shipper) isOrphan() bool {
+	return lineage.IsOrphanName(s.name) || lineage.IsOrphanName(s.NodeName)
+}
+
+// beganEmpty reports whether nothing says where the data comes from. Earlier releases only raised the revision.
+func (s *Shipper) beganEmpty(ctx context.Context, b *Backup) bool {
+	names, _ := b.DataNames(ctx) // the result only selects a message
+	revision, _ := s.Store.Revision()
+	related := len(names) == 0 || slices.Contains(names, s.name) || slices.ContainsFunc(names, s.descendsFrom)
+	explained := related || s.isOrphan() || bump.IsRestore(0, revision)
+	return revision == 1 || !explained
 }
 
 // series returns the value for header.Series.

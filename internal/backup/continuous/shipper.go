@@ -56,8 +56,14 @@ type Options struct {
 	// Discarded, if set, reports whether the operator has given up the series old for the data with this name.
 	Discarded func(ctx context.Context, old, data string) bool
 
-	// WasAway, if set, reports whether a timeline's data was served in the place of this data. A raised revision then shows no restore.
+	// WasAway, if set, reports whether a timeline's data was served in the place of this data. No restore has then replaced it.
 	WasAway func(Timeline) bool
+
+	// RanHere, if set, reports whether this machine has served a series.
+	RanHere func(series string) bool
+
+	// Challenged, if set, is called before this server answers the claim of another one, which makes that a drill.
+	Challenged func(context.Context)
 
 	// Compare, if set, is called at each attach, before anything is shipped. last is the newest timeline if it has
 	// the same data and cannot be continued, or else zero. diverged says that the data certainly lacks its last

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
-	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -79,11 +78,14 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 	unused := homeOf(s.DataDir).is(last.Home)
 	drill := !unused
 	conflict := errConflict
-	if related, _ := s.related(ctx, b); revision == 1 || !related && !bump.IsRestore(0, revision) { // only selects the message
+	if s.beganEmpty(ctx, b) {
 		conflict = errDataLost
 	}
 	with := ""
 	cause := "If this server's volume is not mounted, mount it and restart. If that data was lost here"
+	if s.isOrphan() {
+		cause = "This data was restored from a snapshot of unknown origin. If that was a mistake"
+	}
 	for _, t := range slices.Backward(b.timelines) {
 		d, err := b.describe(ctx, t)
 		if err != nil {

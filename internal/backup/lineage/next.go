@@ -18,6 +18,8 @@ type Store struct {
 	Running bool   // it has recorded the data since it started, so a later record is not its own
 	Last    Record // the one that it has stored last; its machine may have been renamed since
 	Every   time.Duration
+
+	Revision int64 // at which it was loaded
 }
 
 // Next returns the record that describes s. It has a new Seq unless it is in the catalog.
@@ -27,8 +29,11 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 		r = s.Last
 	}
 	before := c.last(func(o Record) bool { return o.Data != s.Data && s.Writer.Is(o.Writer) })
+	if !before.Exists() && IsOrphanName(s.Data) { // etcd's runbook restores into a new directory
+		before = c.last(func(o Record) bool { return o.Data != s.Data && s.Writer.SameMachine(o.Writer) })
+	}
 	// A new record shows that a copy, or a restore that never ran, is not the successor.
-	overtaken := c.last(func(o Record) bool { return o.Parent == r.Series || o.Replaces == r.Series }).Seq > r.Seq
+	overtaken := c.last(func(o Record) bool { return o.Parent == r.Series || o.Replaces == r.Series || Descends(o.Data, r.Data) }).Seq > r.Seq
 	interim := c.interim(r)
 	switch {
 	case !r.Exists():
@@ -47,7 +52,8 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 				r.Acknowledged = append(slices.Clip(r.Acknowledged), n.Key())
 			}
 		}
-		r.Notices = append(c.Notices(r.Series), notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since})
+		away := notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since, Base: s.Revision}
+		r.Notices = append(c.Notices(r.Series), away)
 	case r.Every == s.Every && r.Writer.Is(s.Writer) && r.Writer.Mount == s.Writer.Mount && !overtaken:
 		return r
 	}
@@ -103,6 +109,9 @@ func (c Catalog) first(s Store, now time.Time) Record {
 		parent, r.Began = founded, Clustered
 	case IsResetName(name):
 		r.Began = Reset
+		return r
+	case IsOrphanName(name):
+		r.Began = Restored
 		return r
 	case source.Exists():
 		r.Began, r.Parent, r.Lineage = Restored, source.Series, c.Of(source.Series).Lineage

@@ -199,6 +199,15 @@ func ResetName() string { return RestoredName(string(Reset)) }
 // IsResetName reports whether name is a result of ResetName.
 func IsResetName(name string) bool { return Descends(name, string(Reset)) }
 
+// unknownOrigin stands for the data of a snapshot that was saved by hand.
+const unknownOrigin = "unknown"
+
+// OrphanName returns a name for data that is restored from a snapshot of unknown origin.
+func OrphanName() string { return RestoredName(unknownOrigin) }
+
+// IsOrphanName reports whether name is a result of OrphanName.
+func IsOrphanName(name string) bool { return Descends(name, unknownOrigin) }
+
 // Descends reports whether the data with this name was restored from the data named origin.
 func Descends(name, origin string) bool { return strings.HasPrefix(name, halfName(origin)) }
 

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -15,16 +16,47 @@ import (
 type Baseline struct {
 	Revision int64      `json:"revision"`
 	Skipped  []pack.Gap `json:"skipped,omitempty"` // by a raise after a power cut or a failover
+	Stopped  int64      `json:"stopped,omitempty"` // the revision at a clean stop, until the next start
+	Pauses   []Pause    `json:"pauses,omitempty"`
 
 	// Time is set if other servers back up the same data. A backup made since then may have any revision.
 	Time time.Time `json:"-"`
+}
+
+// Pause is a time between two runs, in which a release that knows no baselines may have served and backed up the data.
+type Pause struct {
+	Began time.Time `json:"began"`
+	From  int64     `json:"from"` // the revisions that the data has had meanwhile
+	To    int64     `json:"to"`
+}
+
+// Resume returns a baseline that was stored at some time, for a start at a revision. If no stop is recorded and yet
+// the data was closed cleanly, that was another release.
+func (b Baseline) Resume(revision int64, stored time.Time, crashed bool) Baseline {
+	if b.Stopped != 0 || !crashed {
+		b.Pauses = append(slices.Clip(b.Pauses), Pause{Began: stored, From: cmp.Or(b.Stopped, b.Revision), To: revision})
+	}
+	b.Stopped = 0
+	return b
+}
+
+// Before returns the last revision that the data has in common with a backup whose writes it lacks.
+func (b Baseline) Before(lacked int64) int64 {
+	if i := slices.IndexFunc(b.Skipped, func(g pack.Gap) bool { return g.Hides(lacked) }); i >= 0 {
+		return b.Skipped[i].After
+	}
+	return b.Revision
 }
 
 // Lacks reports whether the data lacks writes of a backup. current is the data's revision, read after the backup was listed.
 func (b Baseline) Lacks(revision int64, made time.Time, current int64) bool {
 	predates := b.Time.IsZero() || made.Add(time.Second).Before(b.Time) // made has whole seconds
 	skipped := slices.ContainsFunc(b.Skipped, func(g pack.Gap) bool { return g.Hides(revision) })
-	return revision > current || predates && revision > b.Revision || skipped
+	own := slices.ContainsFunc(b.Pauses, func(p Pause) bool {
+		return p.From <= revision && revision <= p.To && made.Add(time.Second).After(p.Began)
+	})
+	overtaken := predates && revision > b.Revision && !own
+	return revision > current || overtaken || skipped
 }
 
 // SnapshotsOfData returns the snapshots whose writes the data of r should have, sorted by revision.

@@ -29,6 +29,10 @@ type Notice struct {
 	Backup string    `json:"backup,omitempty"` // that was restored, or has the later writes
 	State  time.Time `json:"state,omitzero"`   // of that backup
 
+	// Going back to the other data discards the writes after the revision Base, which earlier releases have left 0.
+	Base    int64 `json:"base_revision,omitempty"`
+	Changed *int  `json:"changed_keys,omitempty"` // by those writes; only in reports
+
 	// Only for Rollback and Behind.
 	Revision int64 `json:"revision,omitempty"` // of that backup
 	Timeline int64 `json:"timeline,omitempty"` // 0 for a snapshot

@@ -94,6 +94,9 @@ func (j *Job) identify(ctx context.Context, from Source) (err error) {
 	}
 	r.Series, r.Lineage = r.Data, cmp.Or(r.Lineage, r.Data)
 	j.Config.ImportName, j.Result.Record = r.Data, r
+	if r.Data == "" && !j.Rehearsal { // only the name can record this restore
+		j.Config.ImportName = lineage.OrphanName()
+	}
 	return err
 }
 

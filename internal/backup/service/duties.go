@@ -42,13 +42,21 @@ func (s *Service) snapshotsUnusable() bool {
 func (s *Service) trial(location objstore.Store) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
-		case result := <-s.trying.DoChan(location.String(), func() (any, error) { return nil, location.Try(ctx) }):
-			if errors.Is(result.Err, objstore.ErrNotRemoved) || errors.Is(result.Err, objstore.ErrNotReplaced) {
-				return nil // backups need neither right
-			}
+		case result := <-s.trying.DoChan(location.String(), func() (any, error) { return nil, s.tryWriting(ctx, location) }):
 			return result.Err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+func (s *Service) tryWriting(ctx context.Context, location objstore.Store) error {
+	switch err := location.Try(ctx); {
+	case errors.Is(err, objstore.ErrNotRemoved), errors.Is(err, objstore.ErrNotReplaced):
+		return nil // backups need neither right
+	case objstore.IsDenied(err) && location == s.logStore: // its bucket may accept only conditional writes
+		return objstore.CheckCreate(ctx, location)
+	default:
+		return err
 	}
 }

@@ -42,6 +42,9 @@ func (s *Service) prepareLineage(registry prometheus.Registerer) {
 	every := s.longestGap()
 	s.keeper = lineage.NewKeeper(dir, known, s.snapshotStore, s.logStore, func(data string) (lineage.Store, bool) {
 		store := lineage.Store{Writer: s.here(), Data: data, Every: every}
+		if b := cmp.Or(s.ofLog.baseline.Load(), s.ofSnapshots.baseline.Load()); b != nil {
+			store.Revision = b.Revision
+		}
 		if s.server.IsNode {
 			founded, _ := os.ReadFile(filepath.Join(dir, layout.BackupID)) // only a founder has one
 			store.Founded = strings.TrimSpace(string(founded))
@@ -118,7 +121,30 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 		case <-time.After(pause):
 		case <-reopened:
 		case <-ctx.Done():
+			s.lastLook(context.WithoutCancel(ctx), in, first)
 		}
+	}
+}
+
+// lastLookTimeout limits how long a location can hold up a stop.
+const lastLookTimeout = 5 * time.Second
+
+// lastLook settles at a clean stop which copies were drills. Any that starts later has replaced this server.
+func (s *Service) lastLook(ctx context.Context, in objstore.Store, first *inventory.Inventory) {
+	_, _ = within(ctx, lastLookTimeout, func(ctx context.Context) (any, error) { // a failure has the effect of a crash
+		s.answerCopies(ctx, in)
+		if in == s.snapshotStore {
+			c, own := s.keeper.Catalog()
+			s.markDrills(ctx, c, own, first)
+		}
+		return nil, nil
+	})
+}
+
+// answerCopies records that this server has run beside the copies of its data that a location knows of.
+func (s *Service) answerCopies(ctx context.Context, in objstore.Store) {
+	if _, own := s.keeper.Catalog(); s.keeper.HasRead(in, own.Data) {
+		_ = s.keeper.Sync(ctx, in, own.Data) // watchLineage repeats it, and reports a failure
 	}
 }
 
@@ -212,7 +238,8 @@ func (s *Service) Origin() *health.Origin {
 	}
 	origin := &health.Origin{
 		Lineage: c.Of(own.Series).Lineage, Series: own.Series, Notices: s.openNotices(c), Acknowledged: own.Acknowledged,
-		Mixed: c.HasOthers(own), Anonymous: s.RestoreIfEmpty && s.RestoreOrigin == OriginOwn && own.Writer.IsAnonymous(),
+		Restored: own.Began == lineage.Restored,
+		Mixed:    c.HasOthers(own), Anonymous: s.RestoreIfEmpty && s.RestoreOrigin == OriginOwn && own.Writer.IsAnonymous(),
 	}
 	if s.retention != (backup.Retention{}) {
 		origin.Leftovers = c.Leftovers(own)

@@ -127,6 +127,7 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 // and has lost nothing if its predecessor stopped normally.
 func (s *Service) notices(f *found, from restore.Source) []notice.Notice {
 	n := notice.Notice{Kind: notice.OwnRestore, Series: from.Origin.Series, Origin: from.Origin.Origin(), Time: time.Now(), Backup: from.Address, State: from.Time}
+	n.Base = from.State().Revision
 	open := from.Notices(f.Catalog)
 	state, isLog := from.Source.(*continuous.Source)
 	switch relation := f.Relation(s.writer, from.Origin.Series); {

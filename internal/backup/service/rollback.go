@@ -2,9 +2,7 @@ package service
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -20,16 +18,15 @@ import (
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // comparison is the state of the search for later writes in one kind of backup. No request waits for it.
 type comparison struct {
 	baseline atomic.Pointer[lineage.Baseline] // nil until a node has caught up
-	file     string                           // keeps the baseline across restarts until done; empty for shared data
-	done     atomic.Bool                      // the location has answered
-	found    atomic.Bool                      // it had a later snapshot; two servers that look alike must not raise each other forever
-	made     sync.Map                         // the names of this process's snapshots
+	file     baselineFile
+	done     atomic.Bool // the location has answered
+	found    atomic.Bool // it had a later snapshot; two servers that look alike must not raise each other forever
+	made     sync.Map    // the names of this process's snapshots
 }
 
 // isShared reports whether other servers may back up the same data.
@@ -55,31 +52,32 @@ func (s *Service) prepareComparison(c *comparison, file string) {
 	if s.isShared() {
 		return
 	}
-	c.file = filepath.Join(s.Location.Directory(), file)
-	var earlier lineage.Baseline
-	if text, _ := os.ReadFile(c.file); json.Unmarshal(text, &earlier) == nil && earlier.Revision <= b.Revision {
-		c.baseline.Store(&earlier)
-	} else if s.isWritten() {
-		text, _ := json.Marshal(b) // it has only numbers
-		if err := durable.Write(c.file, text); err != nil {
-			s.Log.WithError(err).Warn("cannot record the revision at startup, so a restart while the backups are unreachable can hide a rollback")
+	c.file.path = filepath.Join(s.Location.Directory(), file)
+	if !s.isWritten() {
+		return
+	}
+	resumed := c.file.resume(*b, s.crashed)
+	c.baseline.Store(&resumed)
+	if err := c.file.write(resumed); err != nil {
+		s.Log.WithError(err).Warn("cannot record the revision at startup, so a restart while the backups are unreachable can hide a rollback")
+	}
+}
+
+// recordStop follows the last write of a client.
+func (s *Service) recordStop() {
+	revision, _ := s.server.Newest().Revision()
+	for _, c := range []*comparison{&s.ofSnapshots, &s.ofLog} {
+		if err := c.file.recordStop(c.baseline.Load(), revision); err != nil {
+			s.Log.WithError(err).Warn("cannot record the revision at shutdown")
 		}
 	}
 }
 
 // finish notes that the location has answered.
 func (c *comparison) finish() error {
-	err := c.removeFile()
+	err := c.file.remove()
 	c.done.Store(err == nil)
 	return err
-}
-
-// removeFile keeps the next start from taking this server's backups for a later state.
-func (c *comparison) removeFile() error {
-	if c.file == "" || layout.Lacks(filepath.Split(c.file)) {
-		return nil
-	}
-	return errors.Join(os.RemoveAll(c.file), durable.Sync(filepath.Dir(c.file)))
 }
 
 // comparedPlace tells a comparison of the server's own snapshots.
@@ -97,7 +95,7 @@ func (p comparedPlace) Keep(ctx context.Context, path, name string) error {
 	if err := p.Place.Keep(ctx, path, name); err != nil {
 		return err
 	}
-	return p.removeFile() // the location may not allow a listing
+	return p.file.remove() // the location may not allow a listing
 }
 
 // currentRevision includes all that any server has backed up. The first result is a node's baseline.
@@ -176,6 +174,7 @@ func (s *Service) reportLater(ctx context.Context, in *comparison, later notice.
 	c, own := s.keeper.Catalog()
 	later.Origin = c.Of(later.Series).Origin()
 	later.Kind = c.Lacking(own, later.Series, presence(c.Of(later.Series).Writer))
+	later.Base = s.baselineOf(in).Before(later.Revision)
 	raise := later.Kind == notice.Rollback && !bump.IsRestore(later.Revision, current)
 	s.keeper.Report(ctx, later, in.baseline.Load().Revision, raise)
 	if !raise {
@@ -191,6 +190,12 @@ func (s *Service) wasAway(last continuous.Timeline) bool {
 	return c.ServedInstead(own, last.Series())
 }
 
+// ranHere implements continuous.Options.RanHere.
+func (s *Service) ranHere(series string) bool {
+	c, _ := s.keeper.Catalog()
+	return c.Relation(s.writer, series) <= lineage.OtherPlace
+}
+
 // outrankInterim raises data that has come back above the data that was served in its place.
 func (s *Service) outrankInterim(ctx context.Context) error {
 	c, own := s.keeper.Catalog()
@@ -203,10 +208,13 @@ func (s *Service) outrankInterim(ctx context.Context) error {
 	return nil
 }
 
-// openNotices adds to the notices of interim data its best backup, if it has any.
+// openNotices adds to each notice what is at stake, and to those of interim data its best backup, if it has any.
 func (s *Service) openNotices(c lineage.Catalog) []notice.Notice {
 	all := slices.Clone(s.keeper.Notices())
 	for i, n := range all {
+		if n.Kind != notice.Shared {
+			all[i].Changed = new(s.server.Newest().ChangedSince(n.Base))
+		}
 		switch last, snapshots := s.displacing.Load(), c.Snapshots(n.Series); {
 		case n.Kind != notice.Interim:
 		case last != nil && last.Series() == n.Series && last.Restorable():

@@ -17,7 +17,8 @@
 //     the backup back from the stopped drill, unless that had it for a day, or has the same host name and data
 //     directory.
 //   - Servers that share their data miss a rollback if they pass the backup's revision and restart before it answers.
-//   - A drill's snapshots are marked within a minute, or 15 minutes in S3.
+//   - A server notices a drill within a minute, or 15 minutes with only snapshots in S3, and when it stops. If it crashes
+//     before that, it takes the drill for a stand-in.
 //   - A cluster with a witness restores at startup only with --cluster-size.
 package service
 
@@ -42,6 +43,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -80,6 +82,7 @@ type Service struct {
 	checked  chan struct{}   // closed once the keeper has looked at a location
 
 	started            wallclock.Stamp
+	crashed            bool // the last process on the data directory has not closed it
 	ofSnapshots, ofLog comparison
 	displacing         atomic.Pointer[continuous.Timeline] // the last one that had other data
 
@@ -120,6 +123,7 @@ func New(opt Options) (s *Service, err error) {
 	}
 	if len(s.stores()) > 0 {
 		s.writer = s.here()
+		s.crashed = !layout.Lacks(s.Location.Directory(), layout.Database+"-wal")
 	}
 	if !s.keys.Encrypts() {
 		s.guard = plainGuard{snapshotDirFlag: {store: s.snapshotStore}, continuousFlag: {store: s.logStore}}
@@ -170,6 +174,9 @@ func (s *Service) Cancel() { s.scheduling.stop() }
 func (s *Service) Finish() {
 	if s.shipping != nil {
 		close(s.flush)
+	}
+	if s.keeper != nil {
+		defer s.recordStop()
 	}
 	deadline := time.Now().Add(stopTimeout)
 	if !s.scheduling.wait(stopTimeout) {

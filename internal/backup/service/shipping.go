@@ -60,6 +60,8 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Compare:     s.compareLog,
 		Held:        s.holdsTimeline,
 		WasAway:     s.wasAway,
+		RanHere:     s.ranHere,
+		Challenged:  func(ctx context.Context) { s.answerCopies(ctx, s.logStore) },
 		Discarded:   s.discarded,
 		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
 		CheckPeers:  s.checkPeers,

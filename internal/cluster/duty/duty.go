@@ -5,7 +5,8 @@
 //  2. Every server makes a small trial of that duty, and the others post their results.
 //  3. The holder resigns if another server would do better (decide.go). Those that would not let it go first.
 //
-// Nothing is posted or tried while all is well. The notes are only advice: the role's own protocol keeps it exclusive.
+// A server without the role also makes trials after its start and after it has resigned, until they pass. Otherwise
+// nothing is posted or tried while all is well. The notes are only advice: the role's own protocol keeps it exclusive.
 package duty
 
 import (
@@ -37,8 +38,9 @@ var kinds = []Kind{Leases, Continuous, Snapshots}
 var patience = map[Kind]time.Duration{Leases: 40 * time.Second, Continuous: 90 * time.Second, Snapshots: 15 * time.Minute}
 
 const (
-	interval = 3 * time.Second
-	timeout  = 5 * time.Second // of each trial, and of each call of the Role
+	interval      = 3 * time.Second
+	timeout       = 5 * time.Second  // of each trial, and of each call of the Role
+	retryInterval = 15 * time.Second // of the trials that settle a doubt
 
 	// NoteTerm is how long a note counts. It covers a round in which all trials time out.
 	NoteTerm = 20 * time.Second
@@ -79,7 +81,11 @@ type Judge struct {
 	resigned time.Time
 	posted   bool
 
-	last atomic.Pointer[Handover]
+	doubts  map[Kind]int // the duties that it may be unable to take over, with their failed trials
+	retried time.Time
+
+	last   atomic.Pointer[Handover]
+	unable atomic.Pointer[[]Kind]
 }
 
 // Handover records that a server has resigned.
@@ -94,12 +100,17 @@ func (j *Judge) LastHandover() *Handover { return j.last.Load() }
 // Run takes part in the handovers of role until ctx ends.
 func (j *Judge) Run(ctx context.Context, role Role, duties map[Kind]Duty, log *logrus.Entry) {
 	role.StandBack(j.resigned.Add(longBar))
+	if j.doubts == nil {
+		j.doubts = map[Kind]int{Continuous: 0} // snapshots test their own location
+	}
 	for jobs.Sleep(ctx, interval) {
 		if !role.Held() {
 			j.troubles = nil
 			j.offer(ctx, role, duties)
+			j.settleDoubts(ctx, duties, log)
 			continue
 		}
+		j.unable.Store(nil) // the duties now report their own failures
 		bars := j.observe(ctx, role, duties).decide()
 		if bars == nil {
 			continue
@@ -110,11 +121,47 @@ func (j *Judge) Run(ctx context.Context, role Role, duties map[Kind]Duty, log *l
 			Warn("this server makes no progress with tasks that another one can do, so it hands over lease expiry and backups")
 		j.resigned, j.barred = time.Now(), make(map[Kind]time.Time)
 		for kind, bar := range bars {
+			j.doubts[kind] = 1
 			j.barred[kind] = j.resigned.Add(bar)
 		}
 		role.StandBack(j.resigned.Add(longBar))
 		role.Resign()
 	}
+}
+
+// Unable returns the duties that this server could not take over. It may be called during Run.
+func (j *Judge) Unable() []Kind {
+	if kinds := j.unable.Load(); kinds != nil {
+		return *kinds
+	}
+	return nil
+}
+
+// settleDoubts repeats the trials that have not passed yet. A single failure does not count.
+func (j *Judge) settleDoubts(ctx context.Context, duties map[Kind]Duty, log *logrus.Entry) {
+	if len(j.doubts) == 0 || time.Since(j.retried) < retryInterval {
+		return
+	}
+	var unable []Kind
+	for _, kind := range slices.Sorted(maps.Keys(j.doubts)) {
+		var err error
+		if d, ok := duties[kind]; ok {
+			err = d.tryWithin(ctx, retryInterval) // a slow link is no failure
+		}
+		if err == nil {
+			delete(j.doubts, kind)
+			continue
+		}
+		j.doubts[kind]++
+		if j.doubts[kind] == 2 && ctx.Err() == nil {
+			log.WithError(err).WithField("task", kind).Error("this server could not take over a task")
+		}
+		if j.doubts[kind] >= 2 {
+			unable = append(unable, kind)
+		}
+	}
+	j.retried = time.Now()
+	j.unable.Store(&unable)
 }
 
 // observe is a round of the holder.
@@ -179,10 +226,12 @@ func (j *Judge) tryAll(ctx context.Context, duties map[Kind]Duty, wanted []Kind)
 	return able
 }
 
-func passes(ctx context.Context, d Duty) bool {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+func passes(ctx context.Context, d Duty) bool { return d.tryWithin(ctx, timeout) == nil }
+
+func (d Duty) tryWithin(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return d.Try(ctx) == nil
+	return d.Try(ctx)
 }
 
 // notes returns none after an error, so the role stays where it is. The stuck duty reports its own failure.

@@ -14,7 +14,7 @@
 // The sizes are a protocol between releases and must not change, because no record states the cause
 // of a gap in the revisions. Readers infer it from the size:
 //
-//   - Data that is far ahead of a continuous backup may take it over (IsRestore).
+//   - Data that is far ahead of its own continuous backup was repaired (IsRestore). A restore renames the data instead.
 //   - A delete after a gap of at least Restore comes from a repair, and a restore warns of it.
 //   - Older releases continue the history only across a gap that is a multiple of Lazy.
 package bump
