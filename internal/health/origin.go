@@ -71,6 +71,7 @@ func (r *Report) judgeOrigin() {
 		}
 		r.judgeIdentity(n)
 		for _, open := range n.Origin.Notices {
+			open = r.freshest(open)
 			switch {
 			case slices.Contains(seen, open.Key()):
 			case open.Kind == notice.Shared:
@@ -98,6 +99,16 @@ func (r *Report) judgeOrigin() {
 			sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]),
 			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.")
 	}
+}
+
+// freshest prefers the answering server's count for a notice, because other instances publish theirs with a delay.
+func (r *Report) freshest(n notice.Notice) notice.Notice {
+	if via := r.Node(r.Via); via != nil && via.Origin != nil {
+		if i := slices.IndexFunc(via.Origin.Notices, n.Is); i >= 0 {
+			n.Base, n.Changed = via.Origin.Notices[i].Base, via.Origin.Notices[i].Changed
+		}
+	}
+	return n
 }
 
 // maxLeftovers is as many as the default retention keeps.
@@ -133,7 +144,7 @@ func atStake(n notice.Notice) string {
 	if n.Changed == nil || n.Base == 0 { // of an earlier release
 		return " That discards the writes made here since."
 	}
-	return " That discards the writes made here since, to at least " + plural(*n.Changed, "key") + "."
+	return " That discards the writes made here since: changes to " + plural(*n.Changed, "key") + " so far, and any deletions."
 }
 
 // discardsAll follows the advice to restore over data that began empty.

@@ -61,10 +61,10 @@ func (s *Store) Skipped() []pack.Gap {
 	return slices.DeleteFunc(slices.Clone(s.jumps), func(g pack.Gap) bool { return bump.IsRestore(g.After, g.Until) })
 }
 
-// ChangedSince returns the number of clients' keys that were written after a revision. Compacted deletions do not count.
+// ChangedSince returns the number of clients' current keys that were written after a revision.
 func (s *Store) ChangedSince(revision int64) (keys int) {
 	s.current().ascend(span{unbounded: true}, revision, func(e *entry) bool {
-		if e.last.main > revision && !strings.HasPrefix(e.key, rolemark.Reserved) {
+		if e.last.main > revision && !e.last.tombstone() && !strings.HasPrefix(e.key, rolemark.Reserved) {
 			keys++
 		}
 		return true

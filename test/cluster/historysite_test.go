@@ -146,10 +146,10 @@ func (s *site) awaitStatus(x *siteServer, text string, has bool) {
 }
 
 // restore returns the copy of the replaced data.
-func (s *site) restore(snapshot string) (kept string) {
+func (s *site) restore(source ...string) (kept string) {
 	s.t.Helper()
 	s.stop(s.servers...)
-	out := s.keelson(append([]string{"restore", snapshot, "--yes"}, s.servers[0].settings...)...)
+	out := s.keelson(slices.Concat([]string{"restore", "--yes"}, source, s.servers[0].settings)...)
 	s.t.Log(out)
 	for _, x := range s.servers[1:] {
 		if s.database == nil {

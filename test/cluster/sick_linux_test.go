@@ -158,4 +158,11 @@ func TestBackupsMoveWithLeader(t *testing.T) {
 	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_active 1")
 	awaitHTTP(t, able.Server, "/metrics", http.StatusOK, "keelson_continuous_backup_uploaded_bytes_total [1-9]")
 	awaitProblem(t, able.Server, "handed over lease expiry and backups")
+	for _, x := range c.others(able) {
+		awaitProblem(t, able.Server, x.name+" could not take over continuous_backup")
+		mount(x, share)
+	}
+	harness.Eventually(t, "the problems clear", func() bool {
+		return exec.Command(harness.KeelsonBinary(t), "status", "--endpoints="+able.Endpoint).Run() == nil
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/johannesboyne/gofakes3"
@@ -58,6 +59,23 @@ func newGuide(t *testing.T, name string, n int) *guide {
 		m.Export("set -a; . " + variables + "; set +a")
 	}
 	return g
+}
+
+// heartbeat follows the section "Get alerted" on every machine. The result waits for the first call.
+func (g *guide) heartbeat() (called func()) {
+	var calls atomic.Int64
+	l, err := net.Listen("tcp", g.database+":0")
+	testaid.Must(g.t, err)
+	count := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) })
+	service := &httptest.Server{Listener: l, Config: &http.Server{Handler: count}}
+	service.Start()
+	g.t.Cleanup(service.Close)
+	commands := regexp.MustCompile(`https://[^/]+`).ReplaceAllString(g.page.File(g.t, "Get alerted"), service.URL)
+	for _, m := range g.machines {
+		m.Run(commands)
+		m.Export("set -a; . /etc/keelson/s3.env; set +a")
+	}
+	return func() { harness.Eventually(g.t, "a heartbeat", func() bool { return calls.Load() > 0 }) }
 }
 
 // startS3 serves the bucket "backups", and returns its endpoint.

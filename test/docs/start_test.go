@@ -17,7 +17,7 @@ func TestStartEdge(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	g := newGuide(t, "docs/start/edge.md", 2)
-	m := g.machines[0]
+	m, called := g.machines[0], g.heartbeat()
 	m.Run(g.page.File(t, "Start keelson"))
 	start := g.page.File(t, "Start keelson")
 	m.service(start)
@@ -30,6 +30,7 @@ func TestStartEdge(t *testing.T) {
 	m.Run("test -e /var/lib/keelson/keelson.db-lazy")
 	g.shows("Check")
 	g.shows("Rehearse a restore")
+	called()
 
 	m.server.Kill()
 	second := g.machines[1]
@@ -98,6 +99,7 @@ func TestStartPostgres(t *testing.T) {
 	testaid.Must(t, err)
 
 	link(t, ca.CA, cp1.Path("/etc/keelson/db-ca.crt"))
+	called := g.heartbeat()
 	create := g.page.File(t, "Create the database")
 	cp1.Run(create + create) // a second paste must keep the password
 	start := g.page.File(t, "Start keelson")
@@ -106,6 +108,7 @@ func TestStartPostgres(t *testing.T) {
 	}
 	g.shows("Check")
 	g.kubeadm()
+	called()
 	g.machines[1].has("/registry/namespaces/default")
 	g.shows("Rehearse a restore")
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
-	"github.com/keelson-io/keelson/internal/format/bump"
 )
 
 // DataNames returns the names of the data that has shipped to the backup, the newest first.
@@ -77,12 +76,15 @@ func (s *Shipper) isOrphan() bool {
 	return lineage.IsOrphanName(s.name) || lineage.IsOrphanName(s.NodeName)
 }
 
-// beganEmpty reports whether nothing says where the data comes from. Earlier releases only raised the revision.
-func (s *Shipper) beganEmpty(ctx context.Context, b *Backup) bool {
-	names, _ := b.DataNames(ctx) // the result only selects a message
+// beganEmpty reports whether clients have written all the data since the backup's last change. Restored and imported
+// keys are older, or have no time. The result only selects a message.
+func (s *Shipper) beganEmpty(ctx context.Context, b *Backup, newest Timeline) bool {
+	names, _ := b.DataNames(ctx)
 	revision, _ := s.Store.Revision()
+	oldest, written, _ := s.Store.Oldest(ctx)
 	related := len(names) == 0 || slices.Contains(names, s.name) || slices.ContainsFunc(names, s.descendsFrom)
-	explained := related || s.isOrphan() || bump.IsRestore(0, revision)
+	older := oldest != 0 && written.Before(newest.Newest.Time)
+	explained := related || older || s.isOrphan() || lineage.IsResetName(s.name)
 	return revision == 1 || !explained
 }
 

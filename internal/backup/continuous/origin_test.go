@@ -17,7 +17,7 @@ func TestOriginIsNotInherited(t *testing.T) {
 	child, err := b.RestoredName(t.Context())
 	testaid.Must(t, err)
 	for name, want := range map[string]bool{"a": true, child: true, lineage.RestoredName(child): false, lineage.RestoredName("b"): false} {
-		if got, err := (&Shipper{name: name}).related(t.Context(), b); err != nil || got != want {
+		if got, err := (&Shipper{name: name}).wasRestored(t.Context(), b, Timeline{}, name != child); err != nil || got != want {
 			t.Errorf("%s: %t, %v", name, got, err)
 		}
 	}

@@ -78,7 +78,7 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 	unused := homeOf(s.DataDir).is(last.Home)
 	drill := !unused
 	conflict := errConflict
-	if s.beganEmpty(ctx, b) {
+	if s.beganEmpty(ctx, b, newest) {
 		conflict = errDataLost
 	}
 	with := ""

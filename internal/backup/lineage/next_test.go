@@ -9,6 +9,7 @@ import (
 func TestFirstRecord(t *testing.T) {
 	founder := Store{Writer: siteA, Data: dataB, Founded: dataA, Member: true}
 	follower := Store{Writer: siteB, Data: dataB, Member: true}
+	orphan := OrphanName()
 	cloned := func() *story { return afterA().runs(siteB, dataA, 1) }
 	for name, c := range map[string]struct {
 		story          *story
@@ -16,21 +17,22 @@ func TestFirstRecord(t *testing.T) {
 		began          Event
 		series, parent string
 	}{
-		"new":                       {afterA(), Store{Writer: siteB, Data: dataB}, Created, dataB, ""},
-		"upgraded":                  {new(story).saves(dataA, 1), Store{Writer: siteA, Data: dataA}, Created, dataA, ""},
-		"reset":                     {afterA(), Store{Writer: siteA, Data: resetData}, Reset, resetData, ""},
-		"restored":                  {afterA(), Store{Writer: siteB, Data: restoredA}, Restored, restoredA, dataA},
-		"restored beside a clone":   {cloned(), Store{Writer: siteA, Data: restoredA}, Restored, restoredA, dataA},
-		"moved":                     {afterA(), Store{Writer: siteB, Data: dataA}, Copied, copyOf(siteB), dataA},
-		"moved beside a clone":      {cloned(), Store{Writer: siteC, Data: dataA, Carried: afterA().records[0]}, Copied, copyOf(siteC), dataA},
-		"replaced in its directory": {afterA(), Store{Writer: siteA, Data: dataB, Carried: afterA().records[0]}, Created, dataB, ""},
-		"renamed while it runs":     {afterA(), Store{Writer: siteB, Data: dataA, Last: afterA().records[0]}, Created, dataA, ""},
-		"another instance":          {new(story).runs(oldDB, dataA, 1), Store{Writer: oldDBOnB, Data: dataA}, Created, dataA, ""},
-		"a replaced database":       {new(story).runs(oldDB, dataA, 1), Store{Writer: oldDBOnB, Data: dataB}, Created, dataB, ""},
-		"a new URL":                 {new(story).runs(oldDB, dataA, 1), Store{Writer: newDB, Data: dataA}, Copied, copyOf(newDB), dataA},
-		"a founder":                 {afterA(), founder, Clustered, dataB, dataA},
-		"a founder after its peer":  {afterA().starts(follower), founder, Clustered, dataB, dataA},
-		"a peer after its founder":  {afterA().starts(founder), follower, Clustered, dataB, dataA},
+		"new":                        {afterA(), Store{Writer: siteB, Data: dataB}, Created, dataB, ""},
+		"upgraded":                   {new(story).saves(dataA, 1), Store{Writer: siteA, Data: dataA}, Created, dataA, ""},
+		"reset":                      {afterA(), Store{Writer: siteA, Data: resetData}, Reset, resetData, ""},
+		"restored":                   {afterA(), Store{Writer: siteB, Data: restoredA}, Restored, restoredA, dataA},
+		"restored beside a clone":    {cloned(), Store{Writer: siteA, Data: restoredA}, Restored, restoredA, dataA},
+		"restored from a saved file": {afterA(), Store{Writer: siteA, Data: orphan}, Restored, orphan, ""},
+		"moved":                      {afterA(), Store{Writer: siteB, Data: dataA}, Copied, copyOf(siteB), dataA},
+		"moved beside a clone":       {cloned(), Store{Writer: siteC, Data: dataA, Carried: afterA().records[0]}, Copied, copyOf(siteC), dataA},
+		"replaced in its directory":  {afterA(), Store{Writer: siteA, Data: dataB, Carried: afterA().records[0]}, Created, dataB, ""},
+		"renamed while it runs":      {afterA(), Store{Writer: siteB, Data: dataA, Last: afterA().records[0]}, Created, dataA, ""},
+		"another instance":           {new(story).runs(oldDB, dataA, 1), Store{Writer: oldDBOnB, Data: dataA}, Created, dataA, ""},
+		"a replaced database":        {new(story).runs(oldDB, dataA, 1), Store{Writer: oldDBOnB, Data: dataB}, Created, dataB, ""},
+		"a new URL":                  {new(story).runs(oldDB, dataA, 1), Store{Writer: newDB, Data: dataA}, Copied, copyOf(newDB), dataA},
+		"a founder":                  {afterA(), founder, Clustered, dataB, dataA},
+		"a founder after its peer":   {afterA().starts(follower), founder, Clustered, dataB, dataA},
+		"a peer after its founder":   {afterA().starts(founder), follower, Clustered, dataB, dataA},
 	} {
 		r := c.story.starts(c.store).records.Own(c.store.Writer)
 		if r.Began != c.began || r.Series != c.series || r.Parent != c.parent {

@@ -45,7 +45,7 @@ func (b Baseline) Before(lacked int64) int64 {
 	if i := slices.IndexFunc(b.Skipped, func(g pack.Gap) bool { return g.Hides(lacked) }); i >= 0 {
 		return b.Skipped[i].After
 	}
-	return b.Revision
+	return min(b.Revision, lacked) // another server may have raised the revision before this one started
 }
 
 // Lacks reports whether the data lacks writes of a backup. current is the data's revision, read after the backup was listed.

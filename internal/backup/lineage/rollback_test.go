@@ -14,6 +14,8 @@ func TestLacks(t *testing.T) {
 	start := time.Unix(1000, 5e8)
 	alone, shared := Baseline{Revision: 10}, Baseline{Revision: 10, Time: start}
 	cut := Baseline{Revision: bump.Lazy, Skipped: []pack.Gap{{After: 10, Until: bump.Lazy}}}
+	stopped := Baseline{Revision: 10, Stopped: 20}
+	restarted, downgraded := stopped.Resume(20, start, false), stopped.Resume(30, start, true)
 	for name, c := range map[string]struct {
 		Baseline
 		revision, made, current int64
@@ -26,6 +28,15 @@ func TestLacks(t *testing.T) {
 		"overtaken on shared data":          {shared, 11, 900, 99, true},
 		"another server's":                  {shared, 11, 1000, 99, false},
 		"ahead, whatever the clock says":    {shared, 11, 2000, 10, true},
+		"overtaken before a restart":        {restarted, 19, 2000, 99, true},
+		"overtaken after a restart":         {restarted, 21, 2000, 99, true},
+		"overtaken before a crash":          {alone.Resume(30, start, true), 20, 2000, 99, true},
+		"an earlier release's":              {downgraded, 30, 1000, 99, false},
+		"an idle earlier release's":         {restarted, 20, 2000, 99, false},
+		"a downgrade after a crash":         {alone.Resume(30, start, false), 20, 2000, 99, false},
+		"a downgrade, and then a crash":     {downgraded.Resume(40, start, true), 25, 2000, 99, false},
+		"overtaken after that downgrade":    {downgraded.Resume(40, start, true), 35, 2000, 99, true},
+		"overtaken by an earlier release":   {downgraded, 25, 900, 99, true},
 		"before a power cut":                {cut, 10, 900, cut.Revision, false},
 		"just after a power cut":            {cut, cut.Revision, 900, cut.Revision, false},
 		"a rollback looks like a power cut": {cut, 11, 900, cut.Revision, true},

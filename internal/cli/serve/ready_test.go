@@ -16,8 +16,20 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
-// startSystemd listens on systemd's socket. told returns the next message.
+// startSystemd is listenAsSystemd without the verdicts, which can come at any time.
 func startSystemd(t *testing.T, path string) (told func() string) {
+	next := listenAsSystemd(t, path)
+	return func() string {
+		for {
+			if text := next(); !strings.Contains(text, "(serving ") {
+				return text
+			}
+		}
+	}
+}
+
+// listenAsSystemd listens on systemd's socket. told returns the next message.
+func listenAsSystemd(t *testing.T, path string) (told func() string) {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {

@@ -178,6 +178,7 @@ func TestStatusChecksRights(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUnchecked, w.Status, "requires a login", "Set --user", "!single")
 	clitest.Settles(t, clitest.ExitUnchecked, w.Status+" --user=root:wrong", "authentication failed", "!single")
 	clitest.Settles(t, clitest.ExitOK, w.Status+" -o json --user=app:secret", "/app/", "~neighbor", "!hidden")
+	clitest.Settles(t, clitest.ExitUnchecked, w.Status+" --acknowledge --user=app:secret", "the role root", "!Set --user", "!requires a login")
 	clitest.Settles(t, clitest.ExitFailed, w.Status+" -o json --user=neighbor:secret", "neighbor has filled", "~/app/")
 	clitest.Settles(t, clitest.ExitFailed, w.Status+" -o json --user=root:secret", "neighbor has filled", "/app/", "higher --quota-user-bytes")
 	w.Restart(t, "--quota-user-bytes=8MiB")

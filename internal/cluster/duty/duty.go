@@ -5,7 +5,7 @@
 //  2. Every server makes a small trial of that duty, and the others post their results.
 //  3. The holder resigns if another server would do better (decide.go). Those that would not let it go first.
 //
-// A server without the role also makes trials after its start and after it has resigned, until they pass. Otherwise
+// A server without the role also makes trials after its start, a resignation or a failed trial, until they pass. Otherwise
 // nothing is posted or tried while all is well. The notes are only advice: the role's own protocol keeps it exclusive.
 package duty
 
@@ -219,8 +219,12 @@ func (j *Judge) offer(ctx context.Context, role Role, duties map[Kind]Duty) {
 
 func (j *Judge) tryAll(ctx context.Context, duties map[Kind]Duty, wanted []Kind) (able []Kind) {
 	for _, kind := range wanted {
-		if d, ok := duties[kind]; ok && time.Now().After(j.barred[kind]) && passes(ctx, d) {
+		switch d, ok := duties[kind]; {
+		case !ok || time.Now().Before(j.barred[kind]):
+		case passes(ctx, d):
 			able = append(able, kind)
+		default:
+			j.doubts[kind] = max(j.doubts[kind], 1)
 		}
 	}
 	return able

@@ -88,6 +88,7 @@ func (s seat) StandBack(until time.Time) {
 
 // TestHandovers plays two hours of each fault.
 func TestHandovers(t *testing.T) {
+	unable := map[string][]int{"the holder": {0}, "two of three": {0, 1}, "repaired, then needed": {1, 2}} // at the end
 	for name, c := range map[string]struct {
 		sick    func(id int, at time.Duration) bool
 		hidden  bool // from the trial
@@ -117,7 +118,11 @@ func TestHandovers(t *testing.T) {
 					return nil
 				}
 				servers.Go(func() {
-					new(Judge).Run(ctx, seat{w, id}, map[Kind]Duty{Continuous: {stuck, try}}, logrus.NewEntry(logger))
+					var j Judge
+					j.Run(ctx, seat{w, id}, map[Kind]Duty{Continuous: {stuck, try}}, logrus.NewEntry(logger))
+					if got := len(j.Unable()) > 0; got != slices.Contains(unable[name], id) {
+						t.Errorf("%s: server %d reports %v", name, id, j.Unable())
+					}
 				})
 			}
 			servers.Wait()

@@ -1,0 +1,224 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+// TestHistoryModelInOperation plays an operator's year on the history model, with the package's settings, a continuous
+// backup and a heartbeat. Each incident checks that its real problems stop the heartbeat, and follows their advice.
+// Afterwards the site must be quiet, have exactly the model's keys and revision, and serve no purged value.
+func TestHistoryModelInOperation(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"SQLite", threeNodes, "PostgreSQL"} {
+		t.Run(kind, func(t *testing.T) {
+			if kind != "SQLite" {
+				tier.Full(t)
+			}
+			t.Parallel()
+			m := newHistoryModel(t, kind)
+			if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequence
+				m.rnd = rand.New(rand.NewPCG(1, 1))
+			}
+			o := operate(m)
+			incidents := map[string]func(){
+				"drill": o.drill, "etcd's restore": o.restoreAsEtcd, "start in an outage": o.startInOutage, "rollback": o.rollBack,
+			}
+			if tier.Exhaustive() {
+				maps.Copy(incidents, map[string]func(){
+					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },
+					"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
+					"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
+				})
+			}
+			o.work()
+			o.expectQuiet()
+			o.expectNoAlerts()
+			names := slices.Sorted(maps.Keys(incidents))
+			for _, i := range o.rnd.Perm(len(names)) {
+				t.Log(names[i], "at revision", o.revision(o.servers[0]))
+				incidents[names[i]]()
+				o.expectData()
+				o.work()
+				o.expectQuiet()
+			}
+		})
+	}
+}
+
+// leak writes a Secret, and rotates or deletes it. The result purges it.
+func (o *operated) leak() (purge func()) {
+	name := fmt.Sprint("s", len(o.leaks))
+	revision := o.writeSecret(name, leakedValue)
+	o.awaitBackups()
+	o.writeSecret(name, []string{"", "bmV3"}[o.rnd.IntN(2)])
+	return func() {
+		o.keelson("purge", "secret/"+name, "-n", "shop", "--yes", "--endpoints", o.anyServer().endpoint)
+		o.leaks[name] = revision
+	}
+}
+
+func (o *operated) crash() {
+	i := o.rnd.IntN(len(o.servers))
+	o.servers[i].Kill()
+	if len(o.servers) > 1 {
+		o.expectAlarm("down", slices.Delete(slices.Clone(o.servers), i, i+1)...)
+	}
+	o.start(o.servers[i])
+}
+
+// outage lasts for the minute of lag that status tolerates.
+func (o *operated) outage() {
+	o.offline.Store(true)
+	o.work()
+	o.expectAlarm("continuous-backup", o.servers...)
+	o.offline.Store(false)
+}
+
+func (o *operated) startInOutage() {
+	o.stop(o.servers...)
+	o.offline.Store(true)
+	o.start(o.servers...)
+	o.work()
+	o.expectAlarm("continuous-backup", o.servers...)
+	o.offline.Store(false)
+}
+
+// downgrade follows the manual. Its restart ends before the bucket has answered.
+func (o *operated) downgrade(earlier string) {
+	o.stop(o.servers...)
+	o.offline.Store(true)
+	o.start(o.servers...)
+	o.work()
+	o.stop(o.servers...)
+	o.offline.Store(false)
+	o.install(earlier)
+	o.start(o.servers...)
+	o.work()
+	o.awaitBackups()
+	o.work()
+	o.stop(o.servers...)
+	o.install(harness.KeelsonBinary(o.t))
+	o.start(o.servers...)
+}
+
+// drill runs a restored copy with production's backup settings on another machine. Production restarts right afterwards.
+func (o *operated) drill() {
+	x := &siteServer{name: "drill", program: harness.KeelsonBinary(o.t), data: o.dir + "/drill", endpoint: "unix://" + o.dir + "/drill.sock"}
+	x.settings = append(o.packaged(x), "--data-dir", x.data)
+	o.keelson(append([]string{"restore", "--yes"}, x.settings...)...)
+	o.start(x)
+	harness.Eventually(o.t, "the drill asks for the backup", func() bool { return strings.Contains(string(x.Log()), "taking over") })
+	x.Kill()
+	o.stop(o.servers...)
+	o.start(o.servers...)
+}
+
+// mistake returns a snapshot, after which there are more writes and a purge.
+func (o *operated) mistake() (file string, l timeline) {
+	purge := o.leak()
+	file, l = o.snapshot()
+	o.work()
+	purge()
+	o.awaitBackups()
+	return file, l
+}
+
+func (o *operated) restoreEarlier() {
+	file, l := o.mistake()
+	o.restore(file)
+	o.jumpTo(l)
+}
+
+// restoreAsEtcd knows nothing of keelson's settings, and does not raise the revision.
+func (o *operated) restoreAsEtcd() {
+	file, l := o.mistake()
+	o.stop(o.servers...)
+	o.removeData()
+	first := o.servers[0]
+	target := []string{"--data-dir", first.data}
+	if i := slices.Index(first.settings, "--datastore"); i >= 0 {
+		target = append(target, "--force", "--datastore", first.settings[i+1])
+	}
+	o.keelson(append([]string{"snapshot", "restore", file}, target...)...)
+	o.start(o.servers...)
+	o.continueFrom(l)
+}
+
+func (o *operated) removeData() {
+	for _, x := range o.servers {
+		testaid.Must(o.t, os.RemoveAll(x.data))
+	}
+}
+
+func (o *operated) loseDisks() {
+	o.leak()()
+	o.awaitBackups()
+	o.stop(o.servers...)
+	o.removeData()
+	o.start(o.servers...)
+	if o.database == nil {
+		o.expectAlarm("restored", o.servers...)
+		o.jumpTo(o.timeline)
+		o.acknowledge()
+	}
+}
+
+// whileOff runs a script for the directory $d of each copy of the data.
+func (o *operated) whileOff(script string) {
+	o.stop(o.servers...)
+	dirs := "n?"
+	if o.database != nil {
+		dirs = "data"
+		testaid.Must(o.t, o.database.Kill())
+	}
+	o.run("sh", "-ec", `cd "$0"; for d in `+dirs+"; do "+script+"; done", cmp.Or(o.databaseDir, o.dir))
+	if o.database != nil {
+		testaid.Must(o.t, o.database.Start())
+	}
+	o.start(o.servers...)
+}
+
+var advisedRestore = regexp.MustCompile(`run: keelson restore (.*?) \(`)
+
+// rollBack returns all machines to an image, and then takes one of the two ways that status offers.
+func (o *operated) rollBack() {
+	purge := o.leak()
+	o.whileOff("cp -a $d $d.image")
+	image := o.clone()
+	o.work()
+	purge()
+	o.awaitBackups()
+	later := o.clone()
+	o.whileOff("rm -r $d; mv $d.image $d")
+	o.expectAlarm("rollback", o.servers...)
+	o.jumpTo(image)
+	o.write("since", "the rollback")
+	o.awaitBackups()
+	var advice string
+	o.await("the advice counts the write", func() error {
+		if advice = o.expectAlarm("rollback", o.servers...); !strings.Contains(advice, "changes to 1 key so far") {
+			return errors.New(advice)
+		}
+		return nil
+	})
+	if o.rnd.IntN(2) == 0 {
+		o.acknowledge()
+		return
+	}
+	kept := o.restore(strings.Fields(advisedRestore.FindStringSubmatch(advice)[1])...)
+	o.keelson("get", "--raw", modelPrefix+"since", "--from", kept)
+	o.jumpTo(later)
+}
