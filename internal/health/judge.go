@@ -350,8 +350,8 @@ func (r *Report) judgeBackups() {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
 			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
 				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
-					"Restore one with keelson restore. "+n.discardsAll()+
-					`To keep the new data, move the backups out of --snapshot-dir: see "New data beside backups" in docs/backup.md.`)
+					`Restore one with keelson restore, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md. `+
+					n.discardsAll())
 			return
 		}
 	}
@@ -407,7 +407,8 @@ func (r *Report) judgeContinuous() {
 	case c.DataLost:
 		r.add(code, n, "The store started empty, but its continuous backup has data. Nothing is backed up.",
 			"If its volume is not mounted, mount it and restart. If the data is lost, stop all servers and run: keelson restore. "+
-				n.discardsAll()+"To keep the new data, set --continuous-backup to an empty location.")
+				n.discardsAll()+" To keep the new data, set --continuous-backup to an empty location. "+
+				`If the backup belongs to other data, follow the error "NOT backed up" in the log.`)
 	case c.Conflict && n.Origin != nil && n.Origin.Restored:
 		r.add(code, n, "Nothing is backed up: this data was restored, and "+conflict,
 			`Do not delete the backup. To keep this data, set --continuous-backup to an empty location, `+

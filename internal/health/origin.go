@@ -89,7 +89,7 @@ func (r *Report) judgeOrigin() {
 				if n.Origin.Mixed && n.Backup != nil {
 					text += " Other stores also have snapshots in " + n.Backup.Location + ", so check the origin of any that you restore."
 				}
-				r.add(string(open.Kind), nil, text, next+" To accept the current data and keep its writes, run: keelson status --acknowledge")
+				r.add(string(open.Kind), nil, text, next+" To accept the current data, run: keelson status --acknowledge")
 			}
 			seen = append(seen, open.Key())
 		}
@@ -136,15 +136,16 @@ func RestoreArguments(n notice.Notice) string {
 }
 
 func howToRestore(n notice.Notice) string {
-	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first, and keeps a copy)."
+	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first)."
 }
 
 // atStake follows the advice to go back to other data.
 func atStake(n notice.Notice) string {
-	if n.Changed == nil || n.Base == 0 { // of an earlier release
-		return " That discards the writes made here since."
+	count := ""
+	if n.Changed != nil && n.Base != 0 { // earlier releases record neither
+		count = ": changes to " + plural(*n.Changed, "key") + " so far, and any deletions"
 	}
-	return " That discards the writes made here since: changes to " + plural(*n.Changed, "key") + " so far, and any deletions."
+	return " Going back discards the writes made here since" + count + ". To keep them, accept the current data; a restore also keeps a copy."
 }
 
 // discardsAll follows the advice to restore over data that began empty.
@@ -153,7 +154,7 @@ func (n *Node) discardsAll() string {
 	if n.Keys != nil {
 		what = "the " + plural(*n.Keys, "key")
 	}
-	return "That discards " + what + " written since the empty start, but keeps a copy. "
+	return "A restore discards " + what + " written since the empty start, but keeps a copy."
 }
 
 func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }
@@ -171,8 +172,8 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 			how = howToRestore(n)
 		}
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
-			"To return to the other data, correct --data-dir or --datastore, or " + how + atStake(n) +
-				" Otherwise restart kube-apiserver and the controllers."
+			"To return to the other data, correct --data-dir or --datastore, or " + how +
+				" Otherwise restart kube-apiserver and the controllers." + atStake(n)
 	case notice.ForeignRestore:
 		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
 			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset." + atStake(n)

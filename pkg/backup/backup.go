@@ -368,9 +368,10 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			other = true
 			jobs.Report(ctx, jobs.Backup, nil) // its earlier failures no longer matter
 			left := until.Sub(wallClock())
-			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) || b.madeElsewhere(ctx, at) {
+			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) {
 				return
 			}
+			b.standBy(ctx, at)
 			continue
 		}
 		if err == nil {
@@ -411,19 +412,16 @@ func (b *Backups) exists(ctx context.Context, due time.Time) bool {
 	return !b.last.Before(due) && !b.last.After(wallClock().Add(skew))
 }
 
-// madeElsewhere is exists for a process that makes no backup, so that none would clear its findings.
-func (b *Backups) madeElsewhere(ctx context.Context, due time.Time) bool {
+// standBy updates the findings of a process that makes no backup, which would clear them.
+func (b *Backups) standBy(ctx context.Context, due time.Time) {
 	b.retry(ctx)
 	if b.origin.unconfirmed() {
 		_ = b.checkOrigin(ctx) // the next round repeats it
 	}
-	if !b.exists(ctx, due) {
-		return false
-	}
-	if b.opt.Metrics.undeletable.Load() {
+	justMade := b.last.Before(due) && b.exists(ctx, due)
+	if justMade && b.opt.Metrics.undeletable.Load() {
 		b.try(ctx)
 	}
-	return true
 }
 
 // list returns the backups of the data that was last identified, the oldest first.

@@ -519,7 +519,7 @@ func TestNotMine(t *testing.T) {
 			if made {
 				want = append(slices.Clone(old), name(ourID, 3, start.Add(31*time.Minute)))
 			}
-			if !slices.Equal(got, want) || f.metric(t, "active") != truth(!made) {
+			if !slices.Equal(got, want) || f.metric(t, "active") != 1 {
 				t.Errorf("then %q, want %q", got, want)
 			}
 		}

@@ -45,7 +45,11 @@ func TestHistoryModelInOperation(t *testing.T) {
 			}
 			o.work()
 			o.expectQuiet()
-			o.expectNoAlerts()
+			for _, x := range o.servers {
+				if !strings.Contains(o.metrics(x), "keelson_reopens_total 0\n") {
+					t.Errorf("KeelsonReopened fires for the new server %s", x.name)
+				}
+			}
 			names := slices.Sorted(maps.Keys(incidents))
 			for _, i := range o.rnd.Perm(len(names)) {
 				t.Log(names[i], "at revision", o.revision(o.servers[0]))

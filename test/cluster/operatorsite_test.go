@@ -202,7 +202,7 @@ func (o *operated) expectAlarm(code string, servers ...*siteServer) (advice stri
 	return advice
 }
 
-// expectQuiet waits until all problems have cleared by themselves, and every server has called its heartbeat URL.
+// expectQuiet waits until all findings have cleared by themselves, and every server has called its heartbeat URL.
 func (o *operated) expectQuiet() {
 	o.t.Helper()
 	o.awaitBackups()
@@ -210,11 +210,8 @@ func (o *operated) expectQuiet() {
 		before := o.beats[x.name].Load()
 		o.await(x.name+" is quiet", func() error {
 			open, r := o.openProblems(x), o.status(x)
-			if len(open) > 0 || r.Verdict != "ok" || o.beats[x.name].Load() == before {
+			if len(open)+len(r.Warnings) > 0 || r.Verdict != "ok" || o.beats[x.name].Load() == before {
 				return fmt.Errorf("its log has %v, and status %+v", open, r)
-			}
-			if len(r.Warnings) > 0 {
-				o.t.Logf("WARN %+v", r.Warnings)
 			}
 			return nil
 		})
@@ -226,19 +223,6 @@ func (o *operated) expectQuiet() {
 				o.t.Fatalf("%s serves the purged value of %s", command, name)
 			}
 		}
-	}
-}
-
-// expectNoAlerts checks the inputs of the alerts that need no problem to fire.
-func (o *operated) expectNoAlerts() {
-	for _, x := range o.servers {
-		o.await("a new site raises no alert", func() error {
-			reopened := !strings.Contains(o.metrics(x), "keelson_reopens_total 0\n")
-			if r := o.status(x); reopened || len(r.Warnings) > 0 {
-				return fmt.Errorf("%s (reopened: %t): %+v", x.name, reopened, r)
-			}
-			return nil
-		})
 	}
 }
 
