@@ -80,6 +80,19 @@ func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (foun
 	return found, err
 }
 
+// LocationOfBackup returns the store that has a scheduled snapshot or a continuous backup, if it can be opened.
+func LocationOfBackup(ctx context.Context, address string) []objstore.Store {
+	address = strings.TrimPrefix(address, "file://")
+	if _, scheduled := inventory.ParseFile(address); scheduled {
+		address, _ = path.Split(address)
+	}
+	in, err := OpenStore(ctx, address)
+	if err != nil {
+		return nil
+	}
+	return []objstore.Store{in}
+}
+
 // isObject reports whether an s3:// URL names an object that can be read.
 func isObject(ctx context.Context, url string) (exists bool) {
 	opt, err := S3Options(ctx, url)

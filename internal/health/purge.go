@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
 )
 
@@ -17,17 +18,60 @@ type Purge struct {
 	Done     int64             `json:"done,omitempty"`     // the newest whose values have left its data and history
 	Error    string            `json:"error,omitempty"`    // of the last attempt
 	Copies   map[string]string `json:"copies,omitempty"`   // the paths that may still have such values, with the reason
+
+	Blocks  map[string][]int64 `json:"blocks,omitempty"`  // the purges whose values one of Copies has; all if it is missing here
+	Erased  map[string]int64   `json:"erased,omitempty"`  // Done of the cluster's nodes by ID, as last heard
+	Unsaved string             `json:"unsaved,omitempty"` // why a purge is not kept beside the data and all backups
+	Lost    string             `json:"lost,omitempty"`    // why a purge that the data lacks cannot be applied
+	Current Revived            `json:"current,omitzero"`  // the keys that have a purged value again
+	Past    Revived            `json:"past,omitzero"`     // those that have changed since, and have it in their history
 }
 
-// hide removes the paths, for a tenant.
+// Revived counts keys, and names the first ones.
+type Revived struct {
+	Keys  []string `json:"keys"`
+	Count int      `json:"count"`
+}
+
+// Add adds a key.
+func (r *Revived) Add(key string) {
+	const maxNamed = 20
+	r.Count++
+	if len(r.Keys) < maxNamed {
+		r.Keys = append(r.Keys, key)
+	}
+}
+
+func (r *Revived) String() string {
+	text := strings.Join(r.Keys, ", ")
+	if more := r.Count - len(r.Keys); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+func (r *Revived) command() string {
+	words := []string{"keelson purge"}
+	for _, key := range r.Keys {
+		words = append(words, shellquote.Word(key))
+	}
+	return strings.Join(words, " ")
+}
+
+// hide removes the paths and keys, for a tenant.
 func (p *Purge) hide() {
 	const hidden = "only the root role sees the reason"
-	if p.Error != "" {
-		p.Error = hidden
+	for _, reason := range []*string{&p.Error, &p.Unsaved, &p.Lost} {
+		if *reason != "" {
+			*reason = hidden
+		}
 	}
-	if len(p.Copies) > 0 {
-		p.Copies = map[string]string{"a copy of the data": hidden}
+	reasons, blocks := make(map[string]string), make(map[string][]int64)
+	for i, path := range slices.Sorted(maps.Keys(p.Copies)) {
+		name := fmt.Sprintf("copy %d of the data", i+1)
+		reasons[name], blocks[name] = hidden, p.Blocks[path]
 	}
+	p.Copies, p.Blocks, p.Current, p.Past = reasons, blocks, Revived{}, Revived{}
 }
 
 // PurgeState sums up the servers' progress. A later constant outranks an earlier one.
@@ -41,7 +85,17 @@ const (
 )
 
 // Unpurged lists where the values of the purge at a revision may remain.
-func (r *Report) Unpurged(revision int64) (all []Problem, state PurgeState) {
+func (r *Report) Unpurged(revision int64) ([]Problem, PurgeState) {
+	return r.unpurged(revision, func(blocked []int64) bool { return len(blocked) == 0 || slices.Contains(blocked, revision) })
+}
+
+// hadErased reports whether a node is known to have carried out the purge at a revision.
+func (r *Report) hadErased(id string, revision int64) bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Purge != nil && n.Purge.Erased[id] >= revision })
+}
+
+// unpurged lists only the copies for whose Blocks matters is true.
+func (r *Report) unpurged(revision int64, matters func(blocked []int64) bool) (all []Problem, state PurgeState) {
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		add := func(s PurgeState, text, next string) {
@@ -51,9 +105,12 @@ func (r *Report) Unpurged(revision int64) (all []Problem, state PurgeState) {
 		switch p := n.Purge; {
 		case p != nil && p.Done >= revision:
 			for _, path := range slices.Sorted(maps.Keys(p.Copies)) {
-				add(PurgeBlocked, fmt.Sprintf("On %s, %s may still have purged values: %s.", n.Label(), path, p.Copies[path]),
-					"Take what you need from that copy, and delete it.")
+				if matters(p.Blocks[path]) {
+					add(PurgeBlocked, fmt.Sprintf("On %s, %s may still have purged values: %s.", n.Label(), path, p.Copies[path]),
+						"Take what you need from that copy, and delete it.")
+				}
 			}
+		case !n.Serving && r.hadErased(n.ID, revision):
 		case r.shared() && (p == nil || !n.Serving): // the other instances erase the database
 		case !n.Serving:
 			add(PurgeSettled, n.Label()+" is not serving, and may still have purged values.", "It erases them when it returns.")
@@ -68,7 +125,45 @@ func (r *Report) Unpurged(revision int64) (all []Problem, state PurgeState) {
 	return all, state
 }
 
+// UnsavedPurges lists the servers whose purges would not outlive the data.
+func (r *Report) UnsavedPurges() (all []Problem) {
+	for _, n := range r.Nodes {
+		if n.Serving && n.Purge != nil && n.Purge.Unsaved != "" {
+			text := fmt.Sprintf("%s cannot save the record of a purge, so a restore can miss it: %s.", n.Label(), n.Purge.Unsaved)
+			all = append(all, Problem{Code: "purge", Text: text, Next: "Fix the cause. The server keeps trying."})
+		}
+	}
+	return all
+}
+
+// judgeRevived reports each finding once, since the servers have the same data.
+func (r *Report) judgeRevived() {
+	var all Purge
+	for _, n := range r.Nodes {
+		if !n.Serving || n.Purge == nil {
+			continue
+		}
+		all.Lost = cmp.Or(all.Lost, n.Purge.Lost)
+		if n.Purge.Recorded > all.Recorded || n.ID == r.Via {
+			all.Recorded, all.Current, all.Past = n.Purge.Recorded, n.Purge.Current, n.Purge.Past
+		}
+	}
+	if all.Lost != "" {
+		r.add("purge-lost", nil, "The data lacks a purge, so purged values may be back: "+all.Lost+".",
+			"Fix the cause and restart, or change the objects and purge them again.")
+	}
+	if all.Current.Count > 0 {
+		r.add("purge-revived", nil, "Purged values are current again in "+all.Current.String()+".",
+			"Change or delete those objects, and then run: "+all.Current.command())
+	}
+	if all.Past.Count > 0 {
+		r.warn("purge-revived", nil, "Purged values were current again, and remain in the history of "+all.Past.String()+".",
+			"Run: "+all.Past.command())
+	}
+}
+
 func (r *Report) judgePurges() {
+	r.judgeRevived()
 	var newest int64
 	for _, n := range r.Nodes {
 		if n.Purge != nil {
@@ -78,8 +173,8 @@ func (r *Report) judgePurges() {
 	if newest == 0 {
 		return
 	}
-	remains, _ := r.Unpurged(newest)
-	for _, p := range remains {
+	remains, _ := r.unpurged(newest, func([]int64) bool { return true })
+	for _, p := range append(remains, r.UnsavedPurges()...) {
 		r.warn(p.Code, nil, p.Text, p.Next)
 	}
 }

@@ -58,7 +58,7 @@ type backend struct {
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
 	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
-	purges    atomic.Value              // the purge.List that a generation has read last
+	purges    purgeService
 
 	endKeeping, endWorkers context.CancelFunc
 	keeping, workers       errgroup.Group
@@ -89,6 +89,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
+	b.purges.backend = b
 	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
 	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
 	var err error

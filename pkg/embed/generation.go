@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -35,9 +33,7 @@ type generation struct {
 
 	failed chan error // why it cannot go on; has room for one
 
-	purgeRecorded chan struct{}                // wakes runPurges; has room for one
-	noticed       int64                        // the last revision that noticePurge has seen; the committer's
-	purged        atomic.Pointer[health.Purge] // the progress of runPurges
+	purger *purger
 
 	// Each context ends one step of the stop.
 	endHub, endWorkers, endStore context.CancelFunc
@@ -49,7 +45,9 @@ type generation struct {
 }
 
 func (b *backend) newGeneration(data driver.Log) *generation {
-	return &generation{backend: b, data: data, failed: make(chan error, 1), purgeRecorded: make(chan struct{}, 1)}
+	g := &generation{backend: b, data: data, failed: make(chan error, 1)}
+	g.purger = newPurger(g)
+	return g
 }
 
 // load builds the index from the data and whatever lives on it.
@@ -85,6 +83,7 @@ func (g *generation) load(ctx context.Context) error {
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,
 		Archive:        b.history,
+		Purges:         &g.purger.ledger,
 		Now:            b.set.Now,
 	})
 	if err != nil {
@@ -102,6 +101,7 @@ func (g *generation) load(ctx context.Context) error {
 		g.lessor.Granted(l.ID, l.TTL, l.Owner)
 	}
 	current, compacted := s.Revision()
+	g.purger.base = current
 	b.log.WithFields(map[string]any{
 		"revision": current, "compacted": max(compacted, 0), "bytes": s.Size().Total, "took": time.Since(start).Round(time.Millisecond).String(),
 	}).Info("loaded the data")
@@ -121,7 +121,7 @@ func (g *generation) applied(a store.Applied) {
 		g.lessor.Revoked(id)
 	}
 	g.hub.Publish(a.Revision, a.Events, a.NoPrev)
-	g.noticePurge(a)
+	g.purger.notice(a)
 	if a.AuthChanged {
 		g.hub.Recheck()
 	}
@@ -173,7 +173,7 @@ func (g *generation) run() {
 		return nil
 	})
 	g.workersDone.Go(func() error {
-		g.runPurges(workers)
+		g.purger.run(workers)
 		return nil
 	})
 	g.workersDone.Go(func() error {

@@ -4,17 +4,22 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/keelson-io/keelson/internal/backup/copies"
+	"github.com/keelson-io/keelson/internal/backup/ledger"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
@@ -22,6 +27,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -31,48 +37,89 @@ const (
 	lastPurgePause  = 5 * time.Minute
 )
 
-// noticePurge wakes runPurges if a batch may have recorded a purge. A very large batch lists no events.
-func (g *generation) noticePurge(a store.Applied) {
-	isPurge := func(e *mvccpb.Event) bool { return bytes.HasPrefix(e.Kv.Key, []byte(purge.Prefix)) }
-	unlisted := len(a.Events) == 0 && a.Revision > g.noticed
-	g.noticed = a.Revision
-	if unlisted || slices.ContainsFunc(a.Events, isPurge) {
-		select {
-		case g.purgeRecorded <- struct{}{}:
-		default:
+// purger keeps the purges of a generation in force, and carries them out. purgeledger.go has the first of these two jobs.
+type purger struct {
+	*generation
+	ledger  purge.Ledger
+	wake    chan struct{} // has room for one
+	started chan struct{} // closed once the ledger has what was stored beside the data
+	noticed int64         // the last revision that notice has seen; the committer's
+
+	report  atomic.Pointer[health.Purge]
+	revived atomic.Pointer[map[string]bool] // the keys whose current value is purged
+
+	mu     sync.Mutex
+	erased map[string]int64 // mu; see ledger.State
+
+	// These belong to run.
+	name     string // of the data
+	base     int64  // the revision at the start; no lost purge covers a later write
+	local    ledger.Local
+	loaded   bool       // local has been read
+	informed bool       // most nodes have said which purges they know
+	lost     purge.List // to be renewed, unless they turn out to be in force
+	done     purge.List // carried out
+	oldest   *time.Time // see predates
+	state    health.Purge
+}
+
+func newPurger(g *generation) *purger {
+	p := &purger{generation: g, wake: make(chan struct{}, 1), started: make(chan struct{}), erased: make(map[string]int64)}
+	p.report.Store(new(health.Purge))
+	p.revived.Store(new(map[string]bool))
+	return p
+}
+
+func (p *purger) signal() {
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// notice wakes run if a batch may have recorded a purge, or replaced a purged value. A very large batch lists no events.
+func (p *purger) notice(a store.Applied) {
+	if len(a.Events) == 0 && a.Revision > p.noticed {
+		p.signal()
+	}
+	p.noticed = a.Revision
+	revived := *p.revived.Load()
+	for _, e := range a.Events {
+		if bytes.HasPrefix(e.Kv.Key, []byte(purge.Prefix)) {
+			p.ledger.Offer(purge.DecodeAll(e.Kv)...) // the next batch may delete it
+			p.signal()
+		} else if revived[string(e.Kv.Key)] {
+			p.signal()
 		}
 	}
 }
 
-// runPurges removes purged values from this server's files, at its start and after each purge, until ctx ends.
-func (g *generation) runPurges(ctx context.Context) {
-	var state health.Purge
-	earlier, _ := g.backend.purges.Load().(purge.List)
-	for pause := firstPurgePause; ; {
-		purges, err := g.renewPurges(ctx, earlier)
-		if err == nil {
-			earlier = nil
-			g.backend.purges.Store(purges)
+// run works at the server's start, after each purge and after each listing of the backups, until ctx ends.
+func (p *purger) run(ctx context.Context) {
+	ctx = auth.Internal(ctx)
+	for p.catchUp(ctx) != nil {
+		if !jobs.Sleep(ctx, time.Second) {
+			return
 		}
-		if newest := purges.Newest().Recorded; err == nil && newest > state.Done {
-			state.Recorded, state.Error = newest, ""
-			g.purged.Store(new(state))
-			state.Copies, err = g.erase(ctx, purges)
-			if err == nil {
-				state.Done = newest
+	}
+	var limit jobs.Limiter
+	for pause := firstPurgePause; ; {
+		var retry <-chan time.Time
+		if err := p.work(ctx); err != nil {
+			if hasPurges := len(p.backend.purges.known) > 0; hasPurges && ctx.Err() == nil && limit.Allow(err.Error(), time.Hour) {
+				p.backend.log.WithError(err).Warn("a purge is not complete yet; trying again")
+			}
+			retry, pause = time.After(pause), min(2*pause, lastPurgePause)
+		} else {
+			pause = firstPurgePause
+			if p.state.Past.Count > 0 { // the history expires
+				retry = time.After(lastPurgePause)
 			}
 		}
-		var retry <-chan time.Time
-		if err == nil {
-			state.Error, pause = "", firstPurgePause
-		} else if ctx.Err() == nil {
-			g.backend.log.WithError(err).Warn("purged values cannot be erased yet; trying again")
-			state.Error, retry = err.Error(), time.After(pause)
-			pause = min(2*pause, lastPurgePause)
-		}
-		g.purged.Store(new(state))
+		p.report.Store(new(p.state))
 		select {
-		case <-g.purgeRecorded:
+		case <-p.wake:
+		case <-p.backend.set.backups.Listed():
 		case <-retry:
 		case <-ctx.Done():
 			return
@@ -80,36 +127,86 @@ func (g *generation) runPurges(ctx context.Context) {
 	}
 }
 
-// renewPurges returns the data's purges. It first records the earlier ones again that a shared database has lost.
-func (g *generation) renewPurges(ctx context.Context, earlier purge.List) (purge.List, error) {
-	ctx = auth.Internal(ctx)
-	revision, compacted := g.store.Revision()
-	purges, err := g.store.Purges(ctx)
-	lost := slices.DeleteFunc(earlier.Without(purges), func(p purge.Purge) bool { return p.Revision > compacted })
-	if err != nil || len(lost) == 0 || g.backend.node != nil {
-		return purges, err
+// work does all steps that are due. Each can be repeated, and none that fails holds up the others.
+func (p *purger) work(ctx context.Context) error {
+	renewErr := p.reapply(ctx)
+	purges, err := p.store.Purges(ctx)
+	if err != nil {
+		return err
 	}
-	for _, p := range lost {
-		current, err := g.store.ReadTxn(ctx, p.ListCurrent())
-		if err != nil {
-			return nil, err
-		}
-		p.SpareAll(current)
-		if _, err := g.store.Txn(ctx, p.Record(revision)); err != nil {
-			return nil, err
-		}
-		g.backend.log.WithField("first-key", p.Ranges[0].From).
-			Warn("the database had lost a purge, which applies again; if purged values are current again, change those objects and purge them again")
+	same := func(a, b purge.Purge) bool { return a.Recorded == b.Recorded && a.Time.Equal(b.Time) }
+	isNew := !slices.EqualFunc(purges, p.done, same)
+	if isNew {
+		p.state.Recorded, p.state.Error = purges.Newest().Recorded, ""
 	}
-	return g.store.Purges(ctx)
+	if isNew || p.state.Current.Count+p.state.Past.Count > 0 {
+		err = p.findRevived(ctx, purges)
+	}
+	p.report.Store(new(p.state))
+	saveErr := p.save(ctx, purges)
+	p.state.Unsaved = oneLine(saveErr)
+	if isNew {
+		err = errors.Join(err, p.carryOut(ctx, purges))
+		p.state.Error = oneLine(err)
+	}
+	if isNew && err == nil {
+		p.done, p.state.Done = purges, p.state.Recorded
+		p.announce(ctx)
+	}
+	return errors.Join(renewErr, saveErr, err)
 }
 
-// erase carries out purges, and returns the copies of the data that may still have their values. It can be repeated.
-func (g *generation) erase(ctx context.Context, purges purge.List) (map[string]string, error) {
+func oneLine(err error) string {
+	if err == nil {
+		return ""
+	}
+	return strings.ReplaceAll(err.Error(), "\n", "; ")
+}
+
+// findRevived notes the keys that have a purged value again.
+func (p *purger) findRevived(ctx context.Context, purges purge.List) error {
+	var current, former health.Revived
+	watched := make(map[string]bool)
+	err := p.scan(ctx, purges.RevivedRanges(), func(key string, versions []pack.Version) {
+		isRevived := func(v pack.Version) bool {
+			return v.Thinned == 0 && !v.Is(pack.Deleted) && purges.Revived(key, v.Revision)
+		}
+		if isRevived(versions[len(versions)-1]) {
+			current.Add(key)
+			watched[key] = true
+		} else if slices.ContainsFunc(versions, isRevived) {
+			former.Add(key)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	p.state.Current, p.state.Past = current, former
+	if before := p.revived.Swap(&watched); !maps.Equal(*before, watched) {
+		p.signal() // a key may have changed before notice watched it
+	}
+	return nil
+}
+
+// carryOut removes purged values from this server's files, and notes the copies of the data that may still have some.
+func (p *purger) carryOut(ctx context.Context, purges purge.List) error {
+	err := p.erase(ctx, purges)
+	p.state.Copies, p.state.Blocks = make(map[string]string), make(map[string][]int64)
+	for path, remains := range copies.Purge(ctx, p.copiesDir(), purges, p.done, p.lookUp) {
+		p.state.Copies[path] = remains.Reason
+		for _, of := range remains.Of {
+			p.state.Blocks[path] = append(p.state.Blocks[path], of.Recorded)
+		}
+	}
+	return err
+}
+
+// erase removes purged values from the history and the log.
+func (g *generation) erase(ctx context.Context, purges purge.List) error {
 	b := g.backend
 	_, compacted := g.store.Revision()
 	if err := g.store.Deleted(ctx, compacted); err != nil {
-		return nil, err
+		return err
 	}
 	history := b.history
 	if blobs := b.set.place.History(); history == nil && blobs != nil { // other servers may keep one
@@ -119,8 +216,7 @@ func (g *generation) erase(ctx context.Context, purges purge.List) (map[string]s
 	if history != nil {
 		err = history.Purge(ctx, purges)
 	}
-	err = cmp.Or(err, g.eraseLog(ctx, purges.Newest()))
-	return copies.Purge(ctx, g.copiesDir(), purges, g.lookUp), err
+	return cmp.Or(err, g.eraseLog(ctx, purges.Newest())) // a damaged history must not keep values in the log
 }
 
 // copiesDir is where a restore keeps the data that it replaces; empty if the server does not know.
@@ -138,19 +234,33 @@ func (g *generation) lookUp(ctx context.Context, key string) (served copies.Serv
 	if len(resp.Kvs) == 1 {
 		return copies.Served{Exists: true, Value: resp.Kvs[0].Value}, nil
 	}
-	err = g.store.QueryHistory(ctx, func(h *pack.History) error {
+	err = g.scan(ctx, pack.Ranges{{From: key, End: key + "\x00"}}, func(string, []pack.Version) { served.Deleted = true })
+	return served, err
+}
+
+// scan calls fn with the versions of each key, from the indexes of the history and the log.
+func (g *generation) scan(ctx context.Context, keys pack.Ranges, fn func(string, []pack.Version)) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	return g.store.QueryHistory(ctx, func(h *pack.History) error {
 		packs, err := h.Packs(0)
 		if err != nil {
 			return err
 		}
-		keys := pack.Ranges{{From: key, End: key + "\x00"}}
-		return pack.Scan(ctx, packs, keys, h.Log(keys), func(string, []pack.Version) error {
-			served.Deleted = true
+		return pack.Scan(ctx, packs, keys, h.Log(keys), func(key string, versions []pack.Version) error {
+			if len(versions) > 0 {
+				fn(key, versions)
+			}
 			return nil
 		})
 	})
-	return served, err
 }
+
+// raftEraser is the log of a node. driver.Log is released, so it cannot gain this method.
+type raftEraser interface{ EraseApplied(context.Context) error }
+
+var _ raftEraser = (*raftlog.Log)(nil)
 
 // eraseLog erases deleted records from a data directory. That reads the whole database, so a file records it.
 func (g *generation) eraseLog(ctx context.Context, newest purge.Purge) error {
@@ -166,7 +276,11 @@ func (g *generation) eraseLog(ctx context.Context, newest purge.Purge) error {
 	if found, _ := os.ReadFile(path); bytes.Equal(found, receipt) { // otherwise the work is repeated
 		return nil
 	}
-	if node, ok := g.data.(interface{ EraseApplied(context.Context) error }); ok { // driver.Log is released
+	if g.backend.node != nil {
+		node, ok := g.data.(raftEraser)
+		if !ok {
+			return errors.New("the log of this node cannot be erased")
+		}
 		if err := node.EraseApplied(ctx); err != nil {
 			return err
 		}
@@ -178,9 +292,10 @@ func (g *generation) eraseLog(ctx context.Context, newest purge.Purge) error {
 	return durable.Write(path, receipt)
 }
 
-// describePurge omits the copies that the operator has deleted meanwhile.
-func (g *generation) describePurge() *health.Purge {
-	state := *cmp.Or(g.purged.Load(), new(health.Purge))
+// describe omits the copies that the operator has deleted meanwhile.
+func (p *purger) describe() *health.Purge {
+	state := *p.report.Load()
+	state.Erased = p.noteErased(nil)
 	state.Copies = maps.Clone(state.Copies)
 	maps.DeleteFunc(state.Copies, func(path, _ string) bool { return layout.Lacks(filepath.Split(path)) })
 	return &state

@@ -129,6 +129,9 @@ var refusals = map[string][2]codes.Code{
 	"/etcdserverpb.Auth/RoleGrantPermission":  {codes.InvalidArgument, codes.PermissionDenied},
 	"/etcdserverpb.Auth/RoleRevokePermission": {codes.InvalidArgument, codes.PermissionDenied},
 
+	"/keelson.history.v1.Ledger/List":     {}, // see TestLedgerChecksRights
+	"/keelson.history.v1.Ledger/Exchange": {},
+
 	"/keelson.history.v1.Purge/Purge": {codes.InvalidArgument, codes.PermissionDenied},
 
 	"/v3lockpb.Lock/Lock":             {codes.Unknown, codes.Unknown},

@@ -3,16 +3,21 @@ package server
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"path"
 	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/history"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -42,7 +47,6 @@ func (s *purgeServer) Purge(ctx context.Context, r *historypb.PurgeRequest) (*hi
 	user := auth.UserOf(ctx)
 	log := s.log.WithField("user", user).WithField("remote-addr", addressOf(ctx))
 	ctx = auth.Internal(ctx)
-	kv := &kvServer{Server: s.Server}
 	for {
 		p, err := s.planPurge(ctx, r)
 		if err != nil {
@@ -51,18 +55,31 @@ func (s *purgeServer) Purge(ctx context.Context, r *historypb.PurgeRequest) (*hi
 		if err := s.admit(ctx, user, p); err != nil {
 			return nil, err
 		}
-		_, err = callInternal(ctx, s.Server, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{Revision: p.Revision}, kv.Compact)
-		if err != nil && !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		err = s.purgeKV().Record(ctx, p, p.Revision)
+		if err == nil {
+			log.WithField("revision", p.Recorded).WithField("first-key", p.Ranges[0].From).Info("a purge was requested")
+			return &historypb.PurgeResponse{Revision: p.Recorded}, nil
+		}
+		if !errors.Is(err, purge.ErrOvertaken) {
 			return nil, err
 		}
-		resp, err := callInternal(ctx, s.Server, pb.KV_Txn_FullMethodName, p.Record(p.Revision), kv.Txn)
-		if err != nil {
-			return nil, err
-		}
-		if resp.Succeeded {
-			log.WithField("revision", resp.Header.Revision).WithField("first-key", p.Ranges[0].From).Info("a purge was requested")
-			return &historypb.PurgeResponse{Revision: resp.Header.Revision}, nil
-		}
+	}
+}
+
+// purgeKV passes writes on to the leader.
+func (s *Server) purgeKV() purge.KV {
+	kv := &kvServer{Server: s}
+	return purge.KV{
+		Txn: func(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+			return callInternal(auth.Internal(ctx), s, pb.KV_Txn_FullMethodName, r, kv.Txn)
+		},
+		Compact: func(ctx context.Context, revision int64) error {
+			_, err := callInternal(auth.Internal(ctx), s, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{Revision: revision}, kv.Compact)
+			if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+				return nil
+			}
+			return err
+		},
 	}
 }
 
@@ -87,7 +104,7 @@ func (s *purgeServer) admit(ctx context.Context, user string, p *purge.Purge) er
 	if now := s.data.Newest().Store.Auth(); !now.Enabled() || now.HasRole(user, auth.Root) {
 		return nil
 	}
-	list := &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(purge.Prefix), RangeEnd: []byte(purge.PrefixEnd)}}
+	list := &pb.RequestOp_RequestRange{RequestRange: purge.ListRecords()}
 	recorded, err := callStore(ctx, s.data, Store.ReadTxn, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: list}}})
 	if err != nil {
 		return toStatus(ctx, err)
@@ -137,4 +154,52 @@ func purgePerms(r *historypb.PurgeRequest, ask *auth.Request) {
 	for _, k := range r.Ranges {
 		ask.Keys = append(ask.Keys, auth.Access{Key: k.GetKey(), End: k.GetRangeEnd(), Write: true})
 	}
+}
+
+func (s *Server) registerLedger(g grpc.ServiceRegistrar) {
+	g.RegisterService(&grpc.ServiceDesc{
+		ServiceName: ledger.Service,
+		HandlerType: (*any)(nil),
+		Methods: []grpc.MethodDesc{
+			ledgerMethod(s, ledger.ListMethod, s.listPurges), ledgerMethod(s, ledger.ExchangeMethod, s.exchangePurges),
+		},
+	}, s)
+}
+
+func ledgerMethod[Q any](s *Server, name string, answer func(context.Context, *Q) (ledger.State, error)) grpc.MethodDesc {
+	handler := func(ctx context.Context, req any) (any, error) {
+		if s.cfg.Purges == nil {
+			return nil, unimplemented("this server keeps no ledger of purges")
+		}
+		state, err := answer(ctx, req.(*Q))
+		if err != nil {
+			return nil, err
+		}
+		text, err := json.Marshal(state)
+		return wrapperspb.Bytes(text), err
+	}
+	return grpc.MethodDesc{
+		MethodName: path.Base(name),
+		Handler: func(_ any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+			req := new(Q)
+			if err := decode(req); err != nil {
+				return nil, err
+			}
+			return intercept(ctx, req, &grpc.UnaryServerInfo{Server: s, FullMethod: name}, handler)
+		},
+	}
+}
+
+func (s *Server) listPurges(ctx context.Context, r *historypb.VersionsRequest) (ledger.State, error) {
+	state, err := s.cfg.Purges.Exchange(ctx, nil)
+	return ledger.State{InForce: state.InForce.Within(history.RangesOf(r.Ranges))}, toStatus(ctx, err)
+}
+
+func (s *Server) exchangePurges(ctx context.Context, r *wrapperspb.BytesValue) (ledger.State, error) {
+	var theirs ledger.State
+	if err := json.Unmarshal(r.Value, &theirs); err != nil {
+		return theirs, status.Error(codes.InvalidArgument, "keelson: "+err.Error())
+	}
+	state, err := s.cfg.Purges.Exchange(ctx, theirs.Erased)
+	return state, toStatus(ctx, err)
 }

@@ -57,6 +57,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -109,6 +110,9 @@ type Config struct {
 	// Report, if set, returns the JSON report of keelson status. If alone is set, it covers only
 	// this server. If user is not empty, it names no other user.
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)
+
+	// Purges is for keelson's own use, and may be nil.
+	Purges ledger.Server
 
 	// LongerHistories, if set, returns the peer ports of the nodes whose retained history reaches
 	// further back, the longest first. They answer for this node.
@@ -279,6 +283,9 @@ func New(cfg Config) (*Server, error) {
 		Caller: encodeCaller, WithCaller: withCaller,
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})
+	if cfg.Purges != nil {
+		cfg.Purges.Attach(s.purgeKV())
+	}
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	for _, c := range s.collectors() {
 		if err := cfg.Registry.Register(c); err != nil {
@@ -309,6 +316,7 @@ func (s *Server) Register(g *grpc.Server) {
 	v3electionpb.RegisterElectionServer(g, &electionServer{claims: newClaims(s)})
 	healthpb.RegisterHealthServer(g, healthServer{s.health, s.stopping})
 	s.registerReport(g)
+	s.registerLedger(g)
 	s.rpcs.addMethods(g.GetServiceInfo())
 }
 

@@ -29,6 +29,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -80,6 +81,8 @@ type Options struct {
 	Sync func(context.Context, eventlog.Position) error
 	// Archive keeps the versions of keys that compactions free; nil: nobody does.
 	Archive *archive.Archive
+	// Purges is for keelson's own use, and may be nil.
+	Purges *purge.Ledger
 	// Now is the clock of the times that records get; nil is time.Now.
 	Now func() time.Time
 	// MemberID names this member in the alarms it raises.
@@ -153,6 +156,7 @@ type Store struct {
 	prefetchKey   chan string     // the key of a get whose value was not cached; 1 buffered
 	prefetchSkips atomic.Int64    // cache misses to ignore before the next prefetch
 	hashSlot      chan struct{}   // holds a token while a HashKV is in flight
+	purges        *purge.Ledger   // never nil
 	versionsSlots chan struct{}   // holds each Versions in flight
 	stopping      <-chan struct{} // set by Run, for the committer; closed when its context ends
 	listener      Listener        // set by Run, for the committer
@@ -221,6 +225,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 		prefetchKey:   make(chan string, 1),
 		hashSlot:      make(chan struct{}, 1),
 		versionsSlots: make(chan struct{}, maxVersions),
+		purges:        cmp.Or(opt.Purges, new(purge.Ledger)),
 		tokens:        auth.NewTokens(opt.TokenTTL),
 	}
 	loaded := &syncPoint{st.position, st.revision}

@@ -427,6 +427,7 @@ func TestPurgeSurvivesFailover(t *testing.T) {
 		run("purge", "--yes")
 	})
 	harness.Eventually(t, "the purge applies again", func() bool { return strings.Contains(run("log"), "1 version purged") })
+	m.awaitStatus(m.servers[1], "current again in "+modelPrefix+"db", true)
 	m.compact(m.write("db", "later"))
 	run("get", "--revision=3") // it was current again, so it stays
 }

@@ -2,7 +2,8 @@
 //
 // A copy's revisions may be those of a discarded timeline, so they decide nothing. A purge applies to the
 // copies that are older than it, and brings its keys to their current state there (filter.go).
-// Newer copies stay as they are: the purge may have arrived with another store's backup.
+// Newer copies stay as they are: the purge may have arrived with another store's backup. They are only
+// searched for purged values (search.go).
 package copies
 
 import (
@@ -42,64 +43,90 @@ type Served struct {
 // LookUp returns the current state of a key.
 type LookUp func(ctx context.Context, key string) (Served, error)
 
-// Purge rewrites the copies in dir. It returns those that may still have purged values, with the reason.
-func Purge(ctx context.Context, dir string, purges purge.List, lookUp LookUp) (left map[string]string) {
+// Remains is a copy that may still have purged values.
+type Remains struct {
+	Reason string
+	Of     purge.List // the purges of these values; empty if it may be any
+}
+
+// Purge rewrites the copies in dir, and returns those that may still have purged values. before has the purges of the last call.
+func Purge(ctx context.Context, dir string, purges, before purge.List, lookUp LookUp) (left map[string]Remains) {
 	if dir == "" {
 		return nil
 	}
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
-	left = make(map[string]string)
+	left = make(map[string]Remains)
 	restore.RemoveUnfinished(dir)
 	kept, _ := restore.Kept(dir)
 	for _, path := range kept {
-		if err := purgeCopy(ctx, path, purges, lookUp); err != nil {
-			left[path] = err.Error()
+		if keys, err := purgeCopy(ctx, path, purges, before, lookUp); err != nil {
+			unaffected := func(p purge.Purge) bool { return !slices.ContainsFunc(keys, p.Ranges.Has) }
+			left[path] = Remains{err.Error(), slices.DeleteFunc(slices.Clone(purges), unaffected)}
 		}
 	}
 	repairs, _ := durable.Match(dir, layout.BeforeRepair+"*") // the server runs in dir
 	for _, path := range repairs {
-		if info, err := os.Stat(path); err != nil || info.ModTime().Before(purges.Newest().Time) {
-			left[path] = "it has the damaged files from before a repair"
+		if info, err := os.Stat(path); err != nil || info.ModTime().Before(purges.LastRequested().Time) {
+			left[path] = Remains{Reason: "it has the damaged files from before a repair"}
 		}
 	}
 	return left
 }
 
+// quiet is the logger for copies, whose warnings would seem to be about the served data.
+var quiet = logrus.NewEntry(&logrus.Logger{Out: io.Discard})
+
 var errNewer = errors.New("it was set aside after the purge, but its data is older")
 
 // pending returns the purges to apply to a copy with this date and revision.
 func pending(purges purge.List, date time.Time, revision int64) (purge.List, error) {
-	if newest := purges.Newest(); date.After(newest.Time) && revision <= newest.Revision {
+	if newest := purges.LastRequested(); date.After(newest.Time) && revision <= newest.Revision {
 		return nil, errNewer
 	}
 	return slices.DeleteFunc(slices.Clone(purges), func(p purge.Purge) bool { return !p.Time.After(date) }), nil
 }
 
-// purgeCopy dates the copy like the newest purge when it is done.
-func purgeCopy(ctx context.Context, path string, all purge.List, lookUp LookUp) error {
+// purgeCopy dates the copy like the last purge when it is done. An error comes with the keys that it is about, if these are known.
+func purgeCopy(ctx context.Context, path string, all, before purge.List, lookUp LookUp) (keys []string, _ error) {
 	stamp, date, err := dateOf(path)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	purges, err := pending(all, date, restore.KeptRevision(path))
-	if len(purges) == 0 {
-		return err
+	if err != nil {
+		return nil, err
 	}
-	rewrite := rewriteDirectory
+	rewrite, open := rewriteDirectory, openDirectory
 	if stamp == path {
-		rewrite = rewriteSnapshot
+		rewrite, open = rewriteSnapshot, openSnapshot
+	}
+	var remains error
+	wasDone := slices.ContainsFunc(slices.Concat(all, before), func(p purge.Purge) bool { return p.Time.Equal(date) })
+	if !wasDone && len(purges) < len(all) {
+		if r, err := open(ctx, path); err == nil { // replaced data is often damaged, and pending has judged it by its revision
+			keys = search(ctx, r, all, purges.Ranges(), lookUp)
+		}
+	}
+	if len(keys) > 0 {
+		remains = fmt.Errorf("it was set aside after the purge, but has a purged version of %s", keys[0])
+	}
+	if len(purges) == 0 {
+		return keys, remains
 	}
 	f := &filter{purges: purges, lookUp: lookUp}
 	if err := rewrite(ctx, path, f); err != nil {
-		return err
+		return nil, err
 	}
-	if len(f.spared) > 0 { // it keeps its date, so that these purges remain pending
+	if len(f.spared) > 0 {
 		count := english.Plural(len(f.spared), "selected object", "")
-		return errors.Join(fmt.Errorf("it keeps %s that the store lacks, such as %s", count, f.spared[0]), os.Chtimes(stamp, time.Time{}, date))
+		remains = fmt.Errorf("it keeps %s that the store lacks, such as %s", count, f.spared[0])
 	}
-	return os.Chtimes(stamp, time.Time{}, all.Newest().Time)
+	if remains == nil { // otherwise it keeps its date, so that these purges remain pending
+		date = all.LastRequested().Time
+	}
+	return append(keys, f.spared...), errors.Join(remains, os.Chtimes(stamp, time.Time{}, date))
 }
 
 // dateOf returns the file whose modification time dates a copy, and that time. Opening a directory changes
@@ -135,7 +162,6 @@ func rewriteSnapshot(ctx context.Context, path string, f *filter) error {
 
 // rewriteDirectory leaves a single server's data, which keelson restore accepts for a node too.
 func rewriteDirectory(ctx context.Context, path string, f *filter) error {
-	quiet := logrus.NewEntry(&logrus.Logger{Out: io.Discard}) // its warnings would seem to be about the served data
 	part := path + ".part-0"
 	defer func() { _ = os.RemoveAll(part) }() // otherwise the next purge or restore does
 	target, err := datadir.Place(part).Target(&driver.Config{ImportName: lineage.Load(path).Data}, false)

@@ -38,6 +38,8 @@ type location struct {
 	records Records // Keeper.mu
 	listed  bool    // Keeper.mu
 	synced  string  // Keeper.mu; the data for which a record was last offered
+
+	names []string // Keeper.mu; the last listing
 }
 
 // NewKeeper returns a keeper for two locations, either of which may be nil. known is the record in the data
@@ -150,6 +152,7 @@ func (k *Keeper) read(ctx context.Context, in objstore.Store) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.locations[in].records, k.locations[in].listed = records, true
+	k.locations[in].names = names
 	if in == k.snapshots {
 		k.inventory = inventory.Parse(slices.Values(names))
 	}

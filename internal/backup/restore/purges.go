@@ -3,37 +3,81 @@ package restore
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
-// LostPurges returns the purges of the replaced data that a backup lacks.
+// FindPurges reads the purges beside the server's backups, and in further locations. It precedes LostPurges and Run.
+func (j *Job) FindPurges(ctx context.Context, from Source, keys agekey.Keys, further ...objstore.Store) (failed error) {
+	series := cmp.Or(from.Origin.Series, j.Known.Own(j.Writer).Series) // a snapshot that was saved by hand continues the store
+	if series == "" || from.IsBlank() {
+		return nil
+	}
+	reader := ledger.Reader{Keys: keys}
+	for _, in := range slices.Concat(j.Locations, further) {
+		found, err := reader.Find(ctx, in, series, j.Writer)
+		j.backedUp, failed = append(j.backedUp, found...), cmp.Or(failed, err)
+	}
+	return failed
+}
+
+// LostPurges returns the purges of the store that a backup lacks.
 func (j *Job) LostPurges(ctx context.Context, from Source) purge.List {
-	if !j.Replace || from.IsBlank() {
-		return nil
+	return j.lostPurges(ctx, from, true).Lost
+}
+
+func (j *Job) localLedger() *ledger.Local {
+	return &ledger.Local{Dir: j.To.Directory(), Blobs: j.To.History()}
+}
+
+// lostPurges returns the ledger for the restored data. The replaced data is often missing or damaged, which is no error.
+func (j *Job) lostPurges(ctx context.Context, from Source, mayOpen bool) ledger.State {
+	if from.IsBlank() || !mayOpen {
+		return ledger.State{}
 	}
-	old, err := j.openReplaced(ctx)
-	if err != nil {
-		return nil // replaced data is often missing or damaged
+	var had ledger.State
+	if j.Replace && j.To != nil {
+		had, _ = j.localLedger().Load(ctx)
+		if old, err := j.openReplaced(ctx); err == nil {
+			had.InForce = append(purgesOf(ctx, old).Except(had.Foreign), had.InForce...)
+			_ = old.Close() // only read
+		}
 	}
-	had := purgesOf(ctx, old)
-	_ = old.Close() // only read
-	if len(had) == 0 {
-		return nil
+	all := slices.Concat(had.InForce, had.Lost, j.backedUp)
+	if len(all) > 0 {
+		all = all.Without(purgesOf(ctx, from).Except(had.Foreign))
 	}
-	return had.Without(purgesOf(ctx, from))
+	return ledger.State{Lost: all, Foreign: had.Foreign}
+}
+
+// leavePurges replaces the ledger of the old data. The next server renews the purges that carryPurges could not.
+func (j *Job) leavePurges(ctx context.Context, s ledger.State) error {
+	switch dir := j.To.Directory(); {
+	case !s.IsEmpty():
+		return j.localLedger().Save(ctx, s)
+	case dir != "" && j.Replace:
+		return os.RemoveAll(filepath.Join(dir, layout.Purges))
+	}
+	return nil
 }
 
 func purgesOf(ctx context.Context, src snapshot.Source) purge.List {
 	byKey := make(map[string]purge.Purge)
 	_ = src.Records(ctx, func(r *eventlog.Record) error { // those before any damage still count
 		delete(byKey, string(r.Key))
-		if p, ok := purge.Decode(r.Key, r.Value, r.Revision.Main); ok {
+		if p, ok := purge.Decode(r.Key, r.Value, r.CreateRevision, r.Revision.Main); ok {
 			byKey[string(r.Key)] = p
 		}
 		return nil
@@ -43,41 +87,70 @@ func purgesOf(ctx context.Context, src snapshot.Source) purge.List {
 	return all
 }
 
-// carryPurges returns the backup without the past values that lost purges cover, and the records that keep those
-// purges in force. The records need a raised revision, and the nodes of a cluster could disagree on them.
-func (j *Job) carryPurges(ctx context.Context, from Source) (snapshot.Source, []eventlog.Record, error) {
-	raised := j.Result.Revision
-	if j.DryRun || j.SeveralNodes() || raised == from.State().Revision {
-		return from.Source, nil, nil
-	}
-	lost := slices.DeleteFunc(j.LostPurges(ctx, from), func(p purge.Purge) bool { return p.Revision >= raised })
-	if len(lost) == 0 {
-		return from.Source, nil, nil
-	}
-	keys := pack.Union(append(lost.Ranges(), pack.Range{From: purge.Prefix, End: purge.PrefixEnd}))
-	current := make(map[string]eventlog.Record)
-	err := from.Records(ctx, func(r *eventlog.Record) error {
+// version is the current version of a key.
+type version struct {
+	revision, created, number int64
+	sum                       [sha256.Size]byte // of the value
+}
+
+func currentVersions(ctx context.Context, src snapshot.Source, keys pack.Ranges) (map[string]version, error) {
+	current := make(map[string]version)
+	return current, src.Records(ctx, func(r *eventlog.Record) error {
 		delete(current, string(r.Key))
 		if r.Kind == eventlog.KindPut && keys.Has(string(r.Key)) {
-			current[string(r.Key)] = eventlog.Record{Revision: r.Revision, CreateRevision: r.CreateRevision, Version: r.Version}
+			current[string(r.Key)] = version{r.Revision.Main, r.CreateRevision, r.Version, sha256.Sum256(r.Value)}
 		}
 		return nil
 	})
+}
+
+// unpurged returns the current versions of the replaced data whose values the purges have left alone. A backup
+// can have the same values at purged revisions, as does a copy that a purge has rewritten.
+func (j *Job) unpurged(ctx context.Context, purges purge.List) map[string]version {
+	if !j.Replace {
+		return nil
+	}
+	old, err := j.openReplaced(ctx)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = old.Close() }()                       // only read
+	current, _ := currentVersions(ctx, old, purges.Ranges()) // those before any damage still count
+	maps.DeleteFunc(current, func(key string, v version) bool { return purges.Hides(key, v.revision) })
+	return current
+}
+
+// carryPurges returns the backup without the past values that lost purges cover, and the records that keep those
+// purges in force. The records need a raised revision, and the nodes of a cluster could disagree on them.
+func (j *Job) carryPurges(ctx context.Context, from Source, s ledger.State) (snapshot.Source, []eventlog.Record, error) {
+	raised, lost := j.Result.Revision, slices.Clone(s.Lost)
+	if len(lost) == 0 || j.SeveralNodes() || raised == from.State().Revision {
+		return from.Source, nil, nil
+	}
+	current, err := currentVersions(ctx, from, pack.Union(append(lost.Ranges(), pack.Range{From: purge.Prefix, End: purge.PrefixEnd})))
+	if err != nil {
+		return nil, nil, err
+	}
+	unpurged, revisions := j.unpurged(ctx, lost), make(map[string]int64)
+	for key, v := range current {
+		revisions[key] = v.revision
+	}
 	records := make([]eventlog.Record, len(lost))
 	for i := range lost {
-		for key, r := range current {
-			if lost[i].Ranges.Has(key) {
-				lost[i].Spare(key, r.Revision.Main)
-			}
-		}
-		key, value := lost[i].Encode()
-		earlier := current[string(key)]
+		p := &lost[i]
+		p.Limit(raised - 1)
+		p.Renew(revisions, func(key string, revision int64) bool {
+			return revision <= p.Revision && current[key].sum != unpurged[key].sum
+		})
+		earlier := current[string(p.Key())]
+		p.Created = cmp.Or(earlier.created, raised)
+		key, value := p.Encode()
 		records[i] = eventlog.Record{
 			Kind: eventlog.KindPut, Key: key, Value: value, Revision: eventlog.Revision{Main: raised, Sub: int64(i)},
-			CreateRevision: cmp.Or(earlier.CreateRevision, raised), Version: earlier.Version + 1,
+			CreateRevision: p.Created, Version: earlier.number + 1,
 		}
 	}
-	return masked{from.Source, lost}, records, err
+	return masked{from.Source, lost}, records, nil
 }
 
 // masked is a source with markers in place of purged values.

@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -49,6 +50,8 @@ type Job struct {
 	NewRevision int64 // that the first node of a cluster has got
 
 	Result Result
+
+	backedUp purge.List // set by FindPurges
 }
 
 // Result is what Run has decided and done. It is set before the copy, except for Seed and HistoryLost.

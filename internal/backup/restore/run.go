@@ -33,7 +33,8 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 		return err
 	}
 	j.Result.Record.Revision = j.Result.Revision
-	data, purges, err := j.carryPurges(ctx, from)
+	lost := j.lostPurges(ctx, from, !j.DryRun)
+	data, purges, err := j.carryPurges(ctx, from, lost)
 	if err != nil {
 		return err
 	}
@@ -62,6 +63,9 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 		}
 	}
 	err = j.markDirectory(ctx)
+	if err == nil {
+		err = j.leavePurges(ctx, lost)
+	}
 	if history != nil {
 		j.Result.HistoryLost = history.Install(ctx, j.To.History())
 	}

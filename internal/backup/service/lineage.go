@@ -132,6 +132,7 @@ func (s *Service) check(ctx context.Context, in objstore.Store) error {
 		return err
 	}
 	err = s.keeper.Sync(ctx, in, data)
+	defer s.purges.noteListing() // after any raise of the revision
 	if !s.keeper.HasRead(in, data) {
 		return err
 	}

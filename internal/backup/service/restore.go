@@ -101,6 +101,7 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 	}
 	defer from.Close()
 	job.Backup, job.Known, job.Notices = f.log, f.Catalog, s.notices(f, from)
+	_ = job.FindPurges(ctx, from, s.keys) // the server tries again, and reports a failure
 	err = job.Run(ctx, from, func(src snapshot.Source, sink *datalog.Sink) error {
 		_, err := snapshot.Copy(ctx, sink, src, nil)
 		return err

@@ -73,6 +73,7 @@ type Service struct {
 	keys   agekey.Keys
 	guard  plainGuard
 	server Server
+	purges purgeCopies
 
 	writer   lineage.Writer  // at the start
 	restored restore.Result  // set by Restore
@@ -118,6 +119,7 @@ func New(opt Options) (s *Service, err error) {
 	if err := cmp.Or(s.parseContinuous(), s.parseSnapshots()); err != nil {
 		return nil, err
 	}
+	s.purges = newPurgeCopies(s.keys)
 	if len(s.stores()) > 0 {
 		s.writer = s.here()
 	}

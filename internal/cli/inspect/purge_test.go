@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 )
 
-const leaked = "TEVBS0VELVZBTFVF"
+const leaked, secretKey = "TEVBS0VELVZBTFVF", "/registry/secrets/shop/db"
 
 // withHistory starts a server with a history.
 func withHistory(t *testing.T, args ...string) (*clitest.Server, *clitest.Store) {
@@ -154,6 +154,9 @@ func TestPurgeCopies(t *testing.T) {
 			prints(t, clitest.ExitOK, "get secrets -n shop -o yaml --show-secrets --from="+data, "c2FtZQ==", "bmV3")
 			prints(t, clitest.ExitOK, "get secret/same -n shop --revision=2 --from="+data)
 			prints(t, clitest.ExitOK, "check --data-dir="+data)
+			w.Restart(t, "--history-retention=1h")
+			prints(t, clitest.ExitOK, "purge /only-in-copy --yes --from="+w.Endpoint)
+			clitest.Settles(t, clitest.ExitOK, w.Status, "~current again")
 		})
 	}
 }
@@ -176,6 +179,9 @@ func TestPurgeSparesUnlistedObjects(t *testing.T) {
 	if found := filesWithLeak(t, data); found != "" {
 		t.Errorf("the value remains in:\n%s", found)
 	}
+	s.Set("/tenant/a", "")
+	prints(t, clitest.ExitOK, "purge /tenant/a --yes"+from, "Purged.", "~unlisted") // the pending purge is another's
+	clitest.Settles(t, clitest.ExitOK, w.Status, "shop/unlisted")
 	inCopy := "get secrets -A -o yaml --show-secrets --from=" + data + "/before-restore-4"
 	prints(t, clitest.ExitOK, inCopy, "b25seQ==", "~gone")
 	prints(t, clitest.ExitOK, "purge secret/unlisted -n shop --ignore-not-found --yes"+from, "Purged.")
@@ -210,12 +216,15 @@ func TestPurgeSurvivesRestore(t *testing.T) {
 			prints(t, clitest.ExitOK, "check --data-dir="+data)
 			w.Restart(t, "--history-retention=1h")
 			prints(t, clitest.ExitFailed, "get secret/db --revision=4"+from, "were purged")
+			clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
 
 			putSecret(s, "shop/db", "bmV3")
 			s.CompactAll()
+			clitest.Settles(t, clitest.ExitOK, w.Status, "remain in the history of "+secretKey, "keelson purge "+secretKey)
 			prints(t, clitest.ExitOK, "get secret/db --show-secrets --revision=5"+from, "YmFjaw==")
-			prints(t, clitest.ExitOK, "purge secret/db --yes"+from, "Purged.")
+			prints(t, clitest.ExitOK, "purge "+secretKey+" --yes --from="+w.Endpoint, "Purged.")
 			prints(t, clitest.ExitFailed, "get secret/db --revision=5"+from, "were purged")
+			clitest.Settles(t, clitest.ExitOK, w.Status, "~"+secretKey)
 		})
 	}
 }

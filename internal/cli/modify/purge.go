@@ -157,7 +157,7 @@ func (p *purger) await(ctx context.Context, ask func(context.Context) (*health.R
 		if state == health.PurgeRunning {
 			continue
 		}
-		for _, r := range remains {
+		for _, r := range slices.Concat(remains, report.UnsavedPurges()) {
 			cli.Warnf(p.cmd, "%s", escape(r.Note()))
 		}
 		switch {

@@ -47,6 +47,7 @@ func (o *Flags) join(ctx context.Context, from []part) (*Reader, error) {
 	}
 	all.From, all.Joined = names, true
 	var parts []past.Part
+	purges := newPurgeMask(ctx, all, from)
 	found := make(map[string]part)
 	from = slices.Clone(from) // opening a source sets its revision
 	for i, f := range from {
@@ -60,7 +61,7 @@ func (o *Flags) join(ctx context.Context, from []part) (*Reader, error) {
 					return nil, err
 				}
 				from[i].revision, _ = r.Revisions()
-				return readablePart{Reader: r, all: all}, nil
+				return readablePart{Reader: purges.apply(ctx, f, r), all: all}, nil
 			},
 		})
 	}

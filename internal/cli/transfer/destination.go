@@ -10,11 +10,11 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -42,8 +42,13 @@ func warnIfHistoryLost(cmd *cobra.Command, result restore.Result) {
 	}
 }
 
-func warnOfPurges(cmd *cobra.Command, lost purge.List) {
-	ranges := lost.Ranges()
+// findPurges tells the job of the purges beside the backups, and warns of all that the source lacks.
+func findPurges(ctx context.Context, cmd *cobra.Command, job *restore.Job, from restore.Source) {
+	keys, _ := cli.Keys(cmd) // FindPurges reports a key that it lacks
+	if err := job.FindPurges(ctx, from, keys, cli.LocationOfBackup(ctx, from.Address)...); err != nil {
+		cli.Warnf(cmd, "purged values can return, because the record of a purge cannot be read: %v", err)
+	}
+	ranges := job.LostPurges(ctx, from).Ranges()
 	if len(ranges) == 0 {
 		return
 	}
@@ -65,7 +70,9 @@ func hasHistory(ctx context.Context, at cli.Location) bool {
 		return false
 	}
 	segments, _ := history.List(ctx) // replaced data is often damaged
-	maps.DeleteFunc(segments, func(name string, _ int64) bool { return strings.HasPrefix(name, protection.BlobPrefix) })
+	maps.DeleteFunc(segments, func(name string, _ int64) bool {
+		return strings.HasPrefix(name, protection.BlobPrefix) || strings.HasPrefix(name, ledger.BlobPrefix)
+	})
 	return len(segments) > 0
 }
 

@@ -216,7 +216,7 @@ func (r *recovery) write(ctx context.Context, b *chosen) error {
 	_, kept := restore.Kept(keptDir(r.to, r.DataFlags)) // an interrupted restore may have left nothing else
 	r.Replaced = max(r.old.Revision, kept)
 	if !r.canOpenOld() { // so the plan could not tell
-		warnOfPurges(r.cmd, r.LostPurges(ctx, b.Source))
+		findPurges(ctx, r.cmd, &r.Job, b.Source)
 	}
 	err := r.Run(ctx, b.Source, func(src snapshot.Source, sink *datalog.Sink) error {
 		_, err := copyAll(ctx, r.cmd, src, sink, "restoring")

@@ -59,7 +59,7 @@ func (r *recovery) printPlan(ctx context.Context, b *chosen) {
 		warnIfAuthOff(r.cmd, r.old, r.selection != selection{}, b)
 	}
 	if r.canOpenOld() {
-		warnOfPurges(r.cmd, r.LostPurges(ctx, b.Source))
+		findPurges(ctx, r.cmd, &r.Job, b.Source)
 	}
 	warnOfQuota(r.cmd, b.count, r.DataFlags.Config.Server.QuotaBackendBytes)
 }

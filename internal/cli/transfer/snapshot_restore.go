@@ -187,7 +187,7 @@ func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src rest
 	var count *tally
 	var written *datalog.Sink
 	if !r.DryRun { // opening the old data could change it
-		warnOfPurges(cmd, r.LostPurges(ctx, src))
+		findPurges(ctx, cmd, &r.Job, src)
 	}
 	err := r.Run(ctx, src, func(kept snapshot.Source, sink *datalog.Sink) (err error) {
 		r.warnOfRevision(ctx, cmd, to)

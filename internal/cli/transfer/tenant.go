@@ -288,6 +288,10 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 		cli.Warnf(c.cmd, "clients that have seen a revision above %d on another server may miss changes: "+
 			"if there are any, restore again with that revision in --bump-revision", seen)
 	}
+	opt.Revived = func(keys []string) {
+		cli.Warnf(c.cmd, "purged values are current again, as in %s: change the objects that keelson status names, and purge them again",
+			printable.Line(keys[0]))
+	}
 	opt.OverQuota = func(used, quota int64) {
 		cli.Warnf(c.cmd, "tenant %[1]s uses at least %[2]s of its quota of %[3]s, so its writes may fail. Replaced keys count until the next compaction. "+
 			"To raise the quota, run keelson tenant create %[1]s --quota-bytes=SIZE", c.args[0], printable.Bytes(used), printable.Bytes(quota))

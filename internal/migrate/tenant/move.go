@@ -110,6 +110,9 @@ func copyTenant(ctx context.Context, t *Tenant, src, dst *locked, aside snapshot
 	if _, err := dst.arrive(ctx, there, id, data, users, at); err != nil {
 		return err
 	}
+	if _, err := dst.renewPurges(ctx, there, data, src.Server); err != nil {
+		return err
+	}
 	if err := dst.setMark(ctx, there, markOrigin, id); err != nil {
 		return err
 	}

@@ -28,6 +28,8 @@ type RestoreOptions struct {
 	// OverQuota, if not nil, is called if the restored tenant uses too much of its own quota to
 	// create keys. used omits the history before the restore.
 	OverQuota func(used, quota int64)
+	// Revived, if not nil, is called with the keys that have got a purged value.
+	Revived func(keys []string)
 }
 
 func (o RestoreOptions) relisting(seen int64) {
@@ -85,6 +87,13 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		if changes, err = l.arrive(ctx, t, noMove, src, nil, seen); err == nil {
 			err = l.forceRelist(ctx, t, seen)
 		}
+	}
+	var revived []string
+	if err == nil {
+		revived, err = s.renewPurges(ctx, t, src, s)
+	}
+	if len(revived) > 0 && opt.Revived != nil {
+		opt.Revived(revived)
 	}
 	if err == nil {
 		err = l.activate(ctx, t)

@@ -24,6 +24,7 @@ const (
 	NodeMarker = "cluster-node"        // see Marker
 	BackupID   = "snapshot-id"         // tells this server's backups from those of others
 	Lineage    = "lineage"             // where the data comes from: see package lineage
+	Purges     = "purges"              // the purges of the data: see package ledger
 	Repair     = "repair.partial"      // the copies of a running repair
 )
 
@@ -83,7 +84,7 @@ const (
 )
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, RestoredFrom, NodeMarker, Raft, NewRaft}
+var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, NodeMarker, Raft, NewRaft}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
