@@ -49,7 +49,7 @@ type purger struct {
 	revived atomic.Pointer[map[string]bool] // the keys whose current value is purged
 
 	mu     sync.Mutex
-	erased map[string]int64 // mu; see ledger.State
+	erased map[string]int64 // mu; see purge.State
 
 	// These belong to run.
 	name     string // of the data

@@ -20,18 +20,18 @@ import (
 // exchangeTimeout limits the wait for another node, and for this server's ledger.
 const exchangeTimeout = 3 * time.Second
 
-// purgeService implements ledger.Server across generations.
+// purgeService implements purge.Server across generations.
 type purgeService struct {
 	backend *backend
 	kv      purge.KV
 	known   purge.List // for the next generation, whose database may have lost them; belongs to the running purger
 }
 
-// Attach implements ledger.Server.
+// Attach implements purge.Server.
 func (s *purgeService) Attach(kv purge.KV) { s.kv = kv }
 
-// Exchange implements ledger.Server.
-func (s *purgeService) Exchange(ctx context.Context, erased map[string]int64) (state ledger.State, _ error) {
+// Exchange implements purge.Server.
+func (s *purgeService) Exchange(ctx context.Context, erased map[string]int64) (state purge.State, _ error) {
 	g, err := s.backend.generation(ctx)
 	if err != nil {
 		return state, err
@@ -89,7 +89,7 @@ func (p *purger) loadLocal(ctx context.Context) error {
 	}
 	if s.Data != p.name { // an import or an earlier release has replaced the data
 		older := slices.DeleteFunc(s.InForce, func(old purge.Purge) bool { return !p.predates(ctx, old.Time) })
-		s = ledger.State{Lost: append(s.Lost, older...), Foreign: s.Foreign}
+		s = purge.State{Lost: append(s.Lost, older...), Foreign: s.Foreign}
 	}
 	p.learn(s)
 	p.loaded = true
@@ -97,7 +97,7 @@ func (p *purger) loadLocal(ctx context.Context) error {
 }
 
 // learn takes the purges that have been in force in this data. Those that still fit it need no key.
-func (p *purger) learn(s ledger.State) {
+func (p *purger) learn(s purge.State) {
 	p.ledger.Reject(s.Foreign)
 	p.ledger.Offer(s.InForce...)
 	p.lost = slices.Concat(p.lost, s.InForce, s.Lost).Except(p.ledger.Foreign())
@@ -108,8 +108,11 @@ func (p *purger) learn(s ledger.State) {
 func (p *purger) predates(ctx context.Context, at time.Time) bool {
 	if p.oldest == nil {
 		revision, written, err := p.store.Oldest(ctx)
-		if err != nil || revision == 0 {
-			return err != nil
+		if err != nil {
+			return true
+		}
+		if revision == 0 {
+			return false
 		}
 		p.oldest = &written
 	}
@@ -117,7 +120,7 @@ func (p *purger) predates(ctx context.Context, at time.Time) bool {
 }
 
 // exchange returns the states of the other nodes that answer, and whether they and this one are a majority.
-func (p *purger) exchange(ctx context.Context) (states []ledger.State, majority bool) {
+func (p *purger) exchange(ctx context.Context) (states []purge.State, majority bool) {
 	peers, ok := p.backend.node.(hasPeers)
 	if !ok {
 		return nil, true
@@ -125,7 +128,7 @@ func (p *purger) exchange(ctx context.Context) (states []ledger.State, majority 
 	ctx, cancel := context.WithTimeout(health.AsNode(ctx), exchangeTimeout)
 	defer cancel()
 	members := p.backend.node.Members()
-	answers := make(chan ledger.State, len(members))
+	answers := make(chan purge.State, len(members))
 	var asking sync.WaitGroup
 	for _, m := range members {
 		if m.ID == p.backend.memberID {
@@ -225,7 +228,7 @@ func (p *purger) renew(ctx context.Context, lost purge.Purge) error {
 // save keeps the purges in memory, beside the data and beside the backups. It writes only what has changed.
 func (p *purger) save(ctx context.Context, purges purge.List) (err error) {
 	p.backend.purges.known = slices.Concat(purges, p.lost)
-	s := ledger.State{Data: p.name, InForce: purges, Lost: p.lost, Foreign: p.ledger.Foreign(), Erased: p.noteErased(nil)}
+	s := purge.State{Data: p.name, InForce: purges, Lost: p.lost, Foreign: p.ledger.Foreign(), Erased: p.noteErased(nil)}
 	switch {
 	case s.IsEmpty():
 	case p.loaded:

@@ -11,7 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
@@ -157,8 +157,8 @@ var methods = named(map[string]*method{
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
 	historypb.Purge_Purge_FullMethodName:      {perms: validated(checkPurge, needs(purgePerms)), sideEffects: true},
 
-	ledger.ListMethod:     {perms: validated(checkVersions, needs(versionsPerms))},
-	ledger.ExchangeMethod: {perms: rootRole, learner: always},
+	purge.ListMethod:     {perms: validated(checkVersions, needs(versionsPerms))},
+	purge.ExchangeMethod: {perms: rootRole, learner: always},
 
 	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/history"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -158,15 +157,15 @@ func purgePerms(r *historypb.PurgeRequest, ask *auth.Request) {
 
 func (s *Server) registerLedger(g grpc.ServiceRegistrar) {
 	g.RegisterService(&grpc.ServiceDesc{
-		ServiceName: ledger.Service,
+		ServiceName: purge.Service,
 		HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{
-			ledgerMethod(s, ledger.ListMethod, s.listPurges), ledgerMethod(s, ledger.ExchangeMethod, s.exchangePurges),
+			ledgerMethod(s, purge.ListMethod, s.listPurges), ledgerMethod(s, purge.ExchangeMethod, s.exchangePurges),
 		},
 	}, s)
 }
 
-func ledgerMethod[Q any](s *Server, name string, answer func(context.Context, *Q) (ledger.State, error)) grpc.MethodDesc {
+func ledgerMethod[Q any](s *Server, name string, answer func(context.Context, *Q) (purge.State, error)) grpc.MethodDesc {
 	handler := func(ctx context.Context, req any) (any, error) {
 		if s.cfg.Purges == nil {
 			return nil, unimplemented("this server keeps no ledger of purges")
@@ -190,13 +189,13 @@ func ledgerMethod[Q any](s *Server, name string, answer func(context.Context, *Q
 	}
 }
 
-func (s *Server) listPurges(ctx context.Context, r *historypb.VersionsRequest) (ledger.State, error) {
+func (s *Server) listPurges(ctx context.Context, r *historypb.VersionsRequest) (purge.State, error) {
 	state, err := s.cfg.Purges.Exchange(ctx, nil)
-	return ledger.State{InForce: state.InForce.Within(history.RangesOf(r.Ranges))}, toStatus(ctx, err)
+	return purge.State{InForce: state.InForce.Within(history.RangesOf(r.Ranges))}, toStatus(ctx, err)
 }
 
-func (s *Server) exchangePurges(ctx context.Context, r *wrapperspb.BytesValue) (ledger.State, error) {
-	var theirs ledger.State
+func (s *Server) exchangePurges(ctx context.Context, r *wrapperspb.BytesValue) (purge.State, error) {
+	var theirs purge.State
 	if err := json.Unmarshal(r.Value, &theirs); err != nil {
 		return theirs, status.Error(codes.InvalidArgument, "keelson: "+err.Error())
 	}

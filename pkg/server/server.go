@@ -57,7 +57,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -112,7 +112,7 @@ type Config struct {
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)
 
 	// Purges is for keelson's own use, and may be nil.
-	Purges ledger.Server
+	Purges purge.Server
 
 	// LongerHistories, if set, returns the peer ports of the nodes whose retained history reaches
 	// further back, the longest first. They answer for this node.

@@ -1,14 +1,12 @@
 package cluster
 
 import (
-	"cmp"
 	"encoding/json"
 	"os/exec"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -20,11 +18,17 @@ func (s *site) awaitPurged() {
 	for _, x := range s.servers {
 		harness.Eventually(s.t, x.name+" has the purge", func() bool {
 			out, _ := exec.Command(harness.KeelsonBinary(s.t), "status", "-o=json", "--endpoints", x.endpoint).Output() // it may find problems
-			var r health.Report
-			if json.Unmarshal(out, &r) != nil || r.Node(r.Via) == nil {
-				return false
+			var r struct {
+				Nodes []struct{ Purge struct{ Done int64 } }
 			}
-			return cmp.Or(r.Node(r.Via).Purge, new(health.Purge)).Done > 0
+			_ = json.Unmarshal(out, &r) // then there are no nodes
+			count := 0
+			for _, n := range r.Nodes {
+				if n.Purge.Done > 0 {
+					count++
+				}
+			}
+			return count >= len(s.servers)
 		})
 		says(s.t, 1, "get /secret --revision=2 --from="+x.endpoint, "~leaked")
 	}

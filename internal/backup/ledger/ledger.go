@@ -25,22 +25,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
-// State is what a server knows of purges. Its JSON form is stored and sent, so fields may be added, but not changed.
-type State struct {
-	Data    string           `json:"data,omitempty"`    // the name of the data
-	InForce purge.List       `json:"purges,omitempty"`  // in that data
-	Lost    purge.List       `json:"lost,omitempty"`    // to be renewed, unless the data has them
-	Foreign []string         `json:"foreign,omitempty"` // see purge.Ledger
-	Erased  map[string]int64 `json:"erased,omitempty"`  // the newest purge that each node has carried out, by ID
-}
-
-// IsEmpty reports whether s knows of no purge.
-func (s State) IsEmpty() bool { return len(s.InForce)+len(s.Lost)+len(s.Foreign) == 0 }
-
 // BlobPrefix is followed by a hash of the content. Package archive ignores such names, in every release.
 const BlobPrefix = "purges-"
 
-// Local stores a State beside the data. It is for one goroutine.
+// Local stores a purge.State beside the data. It is for one goroutine.
 type Local struct {
 	Dir   string        // the data directory
 	Blobs archive.Blobs // for data without a directory; may be nil
@@ -50,12 +38,12 @@ type Local struct {
 }
 
 // Load returns the stored state. A damaged one counts as empty, since keys, nodes and backups have the purges too.
-func (l *Local) Load(ctx context.Context) (all State, _ error) {
+func (l *Local) Load(ctx context.Context) (all purge.State, _ error) {
 	texts, err := l.read(ctx)
 	for _, text := range texts { // the instances of a database may each have stored one
-		var s State
+		var s purge.State
 		if json.Unmarshal(text, &s) == nil {
-			all = State{
+			all = purge.State{
 				Data: cmp.Or(s.Data, all.Data), Erased: s.Erased, InForce: append(all.InForce, s.InForce...),
 				Lost: append(all.Lost, s.Lost...), Foreign: append(all.Foreign, s.Foreign...),
 			}
@@ -91,7 +79,7 @@ func (l *Local) read(ctx context.Context) (texts [][]byte, _ error) {
 }
 
 // Save replaces the stored state durably. It writes nothing if that is unchanged.
-func (l *Local) Save(ctx context.Context, s State) error {
+func (l *Local) Save(ctx context.Context, s purge.State) error {
 	text, err := json.Marshal(s)
 	switch {
 	case err != nil, bytes.Equal(text, l.text):

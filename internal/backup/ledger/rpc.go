@@ -17,25 +17,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/historypb"
 )
 
-// The gRPC methods, which etcd does not have. Their response is a BytesValue with the JSON of a State.
-const (
-	Service = "keelson.history.v1.Ledger"
-
-	// ListMethod takes a VersionsRequest with ranges that the caller may read.
-	ListMethod = "/" + Service + "/List"
-	// ExchangeMethod takes a BytesValue with the JSON of a State, and is for nodes.
-	ExchangeMethod = "/" + Service + "/Exchange"
-)
-
-// Server is the part of a server that keeps its purges.
-type Server interface {
-	// Attach is called once, before any request, with the way to write to the store.
-	Attach(purge.KV)
-	// Exchange notes the progress of other nodes, which may be nil, and returns the server's state. It is safe for concurrent use.
-	Exchange(ctx context.Context, erased map[string]int64) (State, error)
-}
-
-func call(ctx context.Context, conn grpc.ClientConnInterface, method string, request any) (s State, _ error) {
+func call(ctx context.Context, conn grpc.ClientConnInterface, method string, request any) (s purge.State, _ error) {
 	resp := new(wrapperspb.BytesValue)
 	if err := conn.Invoke(ctx, method, request, resp, grpc.MaxCallRecvMsgSize(math.MaxInt32)); err != nil {
 		return s, err
@@ -55,7 +37,7 @@ func List(ctx context.Context, conn grpc.ClientConnInterface, keys pack.Ranges) 
 		}
 		request.Ranges = append(request.Ranges, wire)
 	}
-	s, err := call(ctx, conn, ListMethod, request)
+	s, err := call(ctx, conn, purge.ListMethod, request)
 	if err == nil {
 		return s.InForce, nil
 	}
@@ -67,11 +49,11 @@ func List(ctx context.Context, conn grpc.ClientConnInterface, keys pack.Ranges) 
 }
 
 // Exchange tells another node of the progress of all, and returns its state. That of an earlier release is empty.
-func Exchange(ctx context.Context, conn grpc.ClientConnInterface, erased map[string]int64) (State, error) {
-	text, _ := json.Marshal(State{Erased: erased}) // it has only plain values
-	s, err := call(ctx, conn, ExchangeMethod, wrapperspb.Bytes(text))
+func Exchange(ctx context.Context, conn grpc.ClientConnInterface, erased map[string]int64) (purge.State, error) {
+	text, _ := json.Marshal(purge.State{Erased: erased}) // it has only plain values
+	s, err := call(ctx, conn, purge.ExchangeMethod, wrapperspb.Bytes(text))
 	if status.Code(err) == codes.Unimplemented {
-		return State{}, nil
+		return purge.State{}, nil
 	}
 	return s, err
 }

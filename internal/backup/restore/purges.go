@@ -43,11 +43,11 @@ func (j *Job) localLedger() *ledger.Local {
 }
 
 // lostPurges returns the ledger for the restored data. The replaced data is often missing or damaged, which is no error.
-func (j *Job) lostPurges(ctx context.Context, from Source, mayOpen bool) ledger.State {
+func (j *Job) lostPurges(ctx context.Context, from Source, mayOpen bool) purge.State {
 	if from.IsBlank() || !mayOpen {
-		return ledger.State{}
+		return purge.State{}
 	}
-	var had ledger.State
+	var had purge.State
 	if j.Replace && j.To != nil {
 		had, _ = j.localLedger().Load(ctx)
 		if old, err := j.openReplaced(ctx); err == nil {
@@ -59,11 +59,11 @@ func (j *Job) lostPurges(ctx context.Context, from Source, mayOpen bool) ledger.
 	if len(all) > 0 {
 		all = all.Without(purgesOf(ctx, from).Except(had.Foreign))
 	}
-	return ledger.State{Lost: all, Foreign: had.Foreign}
+	return purge.State{Lost: all, Foreign: had.Foreign}
 }
 
 // leavePurges replaces the ledger of the old data. The next server renews the purges that carryPurges could not.
-func (j *Job) leavePurges(ctx context.Context, s ledger.State) error {
+func (j *Job) leavePurges(ctx context.Context, s purge.State) error {
 	switch dir := j.To.Directory(); {
 	case !s.IsEmpty():
 		return j.localLedger().Save(ctx, s)
@@ -122,7 +122,7 @@ func (j *Job) unpurged(ctx context.Context, purges purge.List) map[string]versio
 
 // carryPurges returns the backup without the past values that lost purges cover, and the records that keep those
 // purges in force. The records need a raised revision, and the nodes of a cluster could disagree on them.
-func (j *Job) carryPurges(ctx context.Context, from Source, s ledger.State) (snapshot.Source, []eventlog.Record, error) {
+func (j *Job) carryPurges(ctx context.Context, from Source, s purge.State) (snapshot.Source, []eventlog.Record, error) {
 	raised, lost := j.Result.Revision, slices.Clone(s.Lost)
 	if len(lost) == 0 || j.SeveralNodes() || raised == from.State().Revision {
 		return from.Source, nil, nil

@@ -52,7 +52,7 @@ func (s *Service) FindPurges(ctx context.Context, data string, have purge.List, 
 		c, own := s.keeper.Catalog()
 		objects = slices.DeleteFunc(objects, func(o ledger.Object) bool {
 			presumed := own.MayContinue(o.Series) && predates(o.Requested())
-			return !presumed && !c.ServedInstead(own, o.Series) && !c.Inherits(own, o.Series, o.Requested())
+			return !presumed && !c.Inherits(own, o.Series, o.Requested())
 		})
 		found, err := s.purges.reader.Read(ctx, in, objects, have.LastRequested().Time)
 		lost, failed = append(lost, found...), errors.Join(failed, err)

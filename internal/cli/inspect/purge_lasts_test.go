@@ -36,6 +36,7 @@ func snapshotOf(t *testing.T, dir string, revision int) string {
 
 // TestPurgeMasksBackups: without a history, undelete and undo turn to the snapshots at once.
 func TestPurgeMasksBackups(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	backups := t.TempDir()
 	w := clitest.NewServer(t, "--snapshot-schedule=@every 1s", "--snapshot-retention=1000", "--snapshot-dir="+backups)
@@ -59,7 +60,7 @@ func TestPurgeMasksBackups(t *testing.T) {
 	_, err := s.Client.Delete(t.Context(), "", clientv3.WithFromKey())
 	testaid.Must(t, err)
 	s.CompactAll()
-	snapshotOf(t, backups, 7)
+	snapshotOf(t, backups, 8)
 	check := func(from string) {
 		prints(t, clitest.ExitFailed, "undelete secret/db --show-secrets"+from, "were purged", "~"+leaked)
 		prints(t, clitest.ExitOK, "undelete secret/other --show-secrets"+from, "a2VwdA==")
@@ -189,5 +190,34 @@ func TestMirroredPurge(t *testing.T) {
 			prints(t, clitest.ExitOK, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
 			prints(t, clitest.ExitOK, "get /own --revision=2 --from="+w.Endpoint, "precious")
 		})
+	}
+}
+
+// TestPurgeAndUnknownOrigin: a snapshot that was saved by hand gets the purges of the data that it replaces, but a reset store does not.
+func TestPurgeAndUnknownOrigin(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	flags := []string{"--snapshot-schedule=@yearly", "--snapshot-dir=" + t.TempDir()}
+	w, s := withHistory(t, flags...)
+	data := w.Dir + "/data"
+	putSecret(s, "shop/db", leaked)
+	earlier := s.Save(t.TempDir(), 2, 1)
+	testaid.Must(t, os.Rename(earlier, earlier+".saved"))
+	putSecret(s, "shop/db", "bmV3")
+	prints(t, clitest.ExitOK, "purge secret/db --yes -n shop --from="+w.Endpoint)
+	w.Stop(syscall.SIGTERM)
+	testaid.Must(t, os.RemoveAll(data))
+	prints(t, clitest.ExitOK, "snapshot restore "+earlier+".saved --data-dir="+data)
+	w.Restart(t, flags...)
+	clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
+
+	w.Stop(syscall.SIGTERM)
+	prints(t, clitest.ExitOK, "reset --yes --no-copy --data-dir="+data)
+	w.Restart(t, flags...)
+	for range 2 { // the first one makes the server list its backups
+		prints(t, clitest.ExitOK, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
+	}
+	if all, err := s.Client.Get(t.Context(), purge.Prefix, clientv3.WithPrefix()); err != nil || all.Count != 1 {
+		t.Errorf("the records after a reset: %v, %v", all, err)
 	}
 }
