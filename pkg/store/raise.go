@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -64,7 +65,8 @@ func (s *Store) Skipped() []pack.Gap {
 // ChangedSince returns the number of clients' current keys that were written after a revision.
 func (s *Store) ChangedSince(revision int64) (keys int) {
 	s.current().ascend(span{unbounded: true}, revision, func(e *entry) bool {
-		if e.last.main > revision && !e.last.tombstone() && !strings.HasPrefix(e.key, rolemark.Reserved) {
+		own := strings.HasPrefix(e.key, rolemark.Reserved) || strings.HasPrefix(e.key, purge.Prefix)
+		if e.last.main > revision && !e.last.tombstone() && !own {
 			keys++
 		}
 		return true

@@ -39,6 +39,7 @@ func TestHistoryModelInOperation(t *testing.T) {
 			if tier.Exhaustive() {
 				maps.Copy(incidents, map[string]func(){
 					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },
+					"revived value": o.reviveLeak,
 					"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
 					"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
 				})
@@ -68,10 +69,28 @@ func (o *operated) leak() (purge func()) {
 	revision := o.writeSecret(name, leakedValue)
 	o.awaitBackups()
 	o.writeSecret(name, []string{"", "bmV3"}[o.rnd.IntN(2)])
-	return func() {
-		o.keelson("purge", "secret/"+name, "-n", "shop", "--yes", "--endpoints", o.anyServer().endpoint)
-		o.leaks[name] = revision
-	}
+	return func() { o.purgeSecret(name, revision) }
+}
+
+func (o *operated) purgeSecret(name string, leaked int64) {
+	o.keelson("purge", "secret/"+name, "-n", "shop", "--yes", "--endpoints", o.anyServer().endpoint)
+	o.leaks[name] = leaked
+}
+
+// reviveLeak restores a snapshot in which a purged value is current, after the loss of the servers' disks.
+func (o *operated) reviveLeak() {
+	revision := o.writeSecret("revived", leakedValue)
+	file, l := o.snapshot()
+	o.writeSecret("revived", "bmV3")
+	o.purgeSecret("revived", revision)
+	o.stop(o.servers...)
+	o.removeData()
+	o.keelson(append([]string{"restore", file, "--yes"}, o.servers[0].settings...)...)
+	o.start(o.servers...)
+	o.jumpTo(l)
+	_, advised, _ := strings.Cut(o.expectAlarm("purge-revived", o.servers...), "run: keelson ")
+	o.writeSecret("revived", "bmV3")
+	o.keelson(append(strings.Fields(advised), "--yes", "--endpoints", o.anyServer().endpoint)...)
 }
 
 func (o *operated) crash() {
