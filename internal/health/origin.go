@@ -24,6 +24,7 @@ type Origin struct {
 	Acknowledged []string        `json:"acknowledged,omitempty"`      // keys of notices that other servers may still report
 	Mixed        bool            `json:"mixed,omitempty"`             // other stores have snapshots in the same location
 	Inherited    time.Time       `json:"inherited_snapshot,omitzero"` // the newest from before a restore or move, until the data has its own
+	Restored     bool            `json:"restored,omitempty"`          // the data comes from a backup
 	Unread       bool            `json:"unread,omitempty"`            // no backup location has answered yet
 	Anonymous    bool            `json:"anonymous,omitempty"`         // it may restore only its own backups, and cannot recognize them
 	Leftovers    []string        `json:"leftovers,omitempty"`         // earlier IDs whose snapshots never expire, the oldest first
@@ -70,6 +71,7 @@ func (r *Report) judgeOrigin() {
 		}
 		r.judgeIdentity(n)
 		for _, open := range n.Origin.Notices {
+			open = r.freshest(open)
 			switch {
 			case slices.Contains(seen, open.Key()):
 			case open.Kind == notice.Shared:
@@ -78,7 +80,7 @@ func (r *Report) judgeOrigin() {
 			case open.Kind == notice.Behind:
 				r.warn(string(open.Kind), nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
 					"If this is a separate site, give it its own backup location, and run keelson status --acknowledge. "+
-						"If it replaces that one, "+howToRestore(open))
+						"If it replaces that one, "+howToRestore(open)+atStake(open))
 			default:
 				text, next := r.explain(open)
 				if open.Kind == notice.Rollback && len(r.Nodes) > 1 && filepath.IsAbs(open.Backup) {
@@ -97,6 +99,16 @@ func (r *Report) judgeOrigin() {
 			sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]),
 			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.")
 	}
+}
+
+// freshest prefers the answering server's count for a notice, because other instances publish theirs with a delay.
+func (r *Report) freshest(n notice.Notice) notice.Notice {
+	if via := r.Node(r.Via); via != nil && via.Origin != nil {
+		if i := slices.IndexFunc(via.Origin.Notices, n.Is); i >= 0 {
+			n.Base, n.Changed = via.Origin.Notices[i].Base, via.Origin.Notices[i].Changed
+		}
+	}
+	return n
 }
 
 // maxLeftovers is as many as the default retention keeps.
@@ -127,6 +139,24 @@ func howToRestore(n notice.Notice) string {
 	return "stop keelson and run: keelson restore " + RestoreArguments(n) + " (it shows a plan first)."
 }
 
+// atStake follows the advice to go back to other data.
+func atStake(n notice.Notice) string {
+	count := ""
+	if n.Changed != nil && n.Base != 0 { // earlier releases record neither
+		count = ": changes to " + plural(*n.Changed, "key") + " so far, and any deletions"
+	}
+	return " Going back discards the writes made here since" + count + ". To keep them, accept the current data; a restore also keeps a copy."
+}
+
+// discardsAll follows the advice to restore over data that began empty.
+func (n *Node) discardsAll() string {
+	what := "what was"
+	if n.Keys != nil {
+		what = "the " + plural(*n.Keys, "key")
+	}
+	return "A restore discards " + what + " written since the empty start, but keeps a copy."
+}
+
 func stateOf(n notice.Notice) string { return n.State.Local().Format(time.RFC3339) }
 
 func (r *Report) explain(n notice.Notice) (text, next string) {
@@ -135,18 +165,19 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 	case notice.Rollback:
 		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). "+
 				"Clients were made to list again.", state, n.Revision),
-			"To return to that state, without the writes since the rollback, " + howToRestore(n)
+			"To return to that state, " + howToRestore(n) + atStake(n)
 	case notice.Interim:
 		how := "restore its backup with the ID " + n.Series + ", if keelson snapshot list shows one."
 		if n.Backup != "" {
 			how = howToRestore(n)
 		}
 		return fmt.Sprintf("This data was away, and other data took its place %s ago: %s. The writes that clients made there are missing here.", ago, n.Origin),
-			"To return to the other data, correct --data-dir or --datastore, or " + how + " Otherwise restart kube-apiserver and the controllers."
+			"To return to the other data, correct --data-dir or --datastore, or " + how +
+				" Otherwise restart kube-apiserver and the controllers." + atStake(n)
 	case notice.ForeignRestore:
 		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
-			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset."
+			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset." + atStake(n)
 	}
 	return fmt.Sprintf("keelson found no data %s ago, and restored %s, whose origin is %s. Any writes after %s are lost.", ago, n.Backup, n.Origin, state),
-		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back."
+		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back." + atStake(n)
 }

@@ -320,9 +320,7 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if !b.sleep(ctx, min(left, pause)) {
 			return next, false
 		}
-		if b.opt.Metrics.refused.Load() {
-			b.try(ctx)
-		}
+		b.retry(ctx)
 		b.makeRoom(ctx, 0)
 	}
 }
@@ -333,7 +331,7 @@ func (b *Backups) sleep(ctx context.Context, d time.Duration) bool {
 	defer b.idle.Store(false)
 	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped(); {
 		select {
-		case <-time.After(min(time.Until(end), time.Second)):
+		case <-time.After(min(time.Until(end), jobs.UntilTick())):
 		case <-ctx.Done():
 		}
 	}
@@ -368,17 +366,20 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 				b.log.Debug("a backup is due; another server makes it, and this one only if that server stops")
 			}
 			other = true
+			jobs.Report(ctx, jobs.Backup, nil) // its earlier failures no longer matter
 			left := until.Sub(wallClock())
 			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) {
 				return
 			}
+			b.standBy(ctx, at)
 			continue
 		}
 		if err == nil {
 			err = b.checkOrigin(ctx)
 		}
 		if err == nil {
-			if b.recall(ctx); !b.last.Before(at) && !b.last.After(wallClock().Add(skew)) {
+			if b.exists(ctx, at) {
+				jobs.Report(ctx, jobs.Backup, nil)
 				return // another server has made it
 			}
 			err = b.backup(ctx)
@@ -402,6 +403,24 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			return
 		}
 		pause = min(2*pause, maxPause)
+	}
+}
+
+// exists reports whether the place has the backup that was due at a time.
+func (b *Backups) exists(ctx context.Context, due time.Time) bool {
+	b.recall(ctx)
+	return !b.last.Before(due) && !b.last.After(wallClock().Add(skew))
+}
+
+// standBy updates the findings of a process that makes no backup, which would clear them.
+func (b *Backups) standBy(ctx context.Context, due time.Time) {
+	b.retry(ctx)
+	if b.origin.unconfirmed() {
+		_ = b.checkOrigin(ctx) // the next round repeats it
+	}
+	justMade := b.last.Before(due) && b.exists(ctx, due)
+	if justMade && b.opt.Metrics.undeletable.Load() {
+		b.try(ctx)
 	}
 }
 

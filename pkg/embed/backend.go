@@ -52,13 +52,13 @@ type backend struct {
 	compactions *compactionMetrics
 	responses   *server.ResponseBudget
 	open        *share.Room  // memory for what users keep open
-	reopened    atomic.Int64 // generations but the first
+	reopened    atomic.Int64 // generations but the first, and but that of a new node's first data
 	slowWrites  jobs.Limiter
 
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
 	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
-	purges    atomic.Value              // the purge.List that a generation has read last
+	purges    purgeService
 
 	endKeeping, endWorkers context.CancelFunc
 	keeping, workers       errgroup.Group
@@ -89,6 +89,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
+	b.purges.backend = b
 	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
 	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
 	var err error
@@ -232,7 +233,9 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 		}
 		next.run()
 		next.ship()
-		b.reopened.Add(1)
+		if joined := errors.Is(cause, eventlog.ErrReplaced) && g.store.Position() == 0; !joined {
+			b.reopened.Add(1)
+		}
 		b.enter(driver.Serving, next)
 		ready(true)
 		current, compacted := next.store.Revision()

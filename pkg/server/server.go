@@ -57,6 +57,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -109,6 +110,9 @@ type Config struct {
 	// Report, if set, returns the JSON report of keelson status. If alone is set, it covers only
 	// this server. If user is not empty, it names no other user.
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)
+
+	// Purges is for keelson's own use, and may be nil.
+	Purges purge.Server
 
 	// LongerHistories, if set, returns the peer ports of the nodes whose retained history reaches
 	// further back, the longest first. They answer for this node.
@@ -171,6 +175,9 @@ type Config struct {
 	// CPU for every request.
 	Registry         *prometheus.Registry
 	ExtensiveMetrics bool
+
+	// StateRegistry, if set, also gets the metrics of the server's state, without those of each method.
+	StateRegistry prometheus.Registerer
 
 	// Traces receives the spans of requests; nil traces nothing. Without TraceRoots, only
 	// requests that come with a recorded trace are traced.
@@ -279,11 +286,12 @@ func New(cfg Config) (*Server, error) {
 		Caller: encodeCaller, WithCaller: withCaller,
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})
+	if cfg.Purges != nil {
+		cfg.Purges.Attach(s.purgeKV())
+	}
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	for _, c := range s.collectors() {
-		if err := cfg.Registry.Register(c); err != nil {
-			return nil, fmt.Errorf("server: register metrics: %w", err)
-		}
+	if err := s.registerMetrics(); err != nil {
+		return nil, fmt.Errorf("server: register metrics: %w", err)
 	}
 	return s, nil
 }
@@ -309,6 +317,7 @@ func (s *Server) Register(g *grpc.Server) {
 	v3electionpb.RegisterElectionServer(g, &electionServer{claims: newClaims(s)})
 	healthpb.RegisterHealthServer(g, healthServer{s.health, s.stopping})
 	s.registerReport(g)
+	s.registerLedger(g)
 	s.rpcs.addMethods(g.GetServiceInfo())
 }
 

@@ -3,11 +3,14 @@ package store
 import (
 	"context"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -53,4 +56,16 @@ func gapsIn(records []eventlog.Record, before *state) (gaps []pack.Gap) {
 // them when it was opened. Repairs and restores do not count.
 func (s *Store) Skipped() []pack.Gap {
 	return slices.DeleteFunc(slices.Clone(s.jumps), func(g pack.Gap) bool { return bump.IsRestore(g.After, g.Until) })
+}
+
+// ChangedSince returns the number of clients' current keys that were written after a revision.
+func (s *Store) ChangedSince(revision int64) (keys int) {
+	s.current().ascend(span{unbounded: true}, revision, func(e *entry) bool {
+		own := strings.HasPrefix(e.key, rolemark.Reserved) || strings.HasPrefix(e.key, purge.Prefix)
+		if e.last.main > revision && !e.last.tombstone() && !own {
+			keys++
+		}
+		return true
+	})
+	return keys
 }

@@ -50,20 +50,42 @@ func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool
 	return false, err
 }
 
-// related reports whether the server's data has shipped to b, or was restored from data that has.
-// If damage has left no name to compare with, any data is accepted.
-func (s *Shipper) related(ctx context.Context, b *Backup) (bool, error) {
+// wasRestored reports whether a restore has made the server's data to succeed that of b, as the data's name records.
+// If damage has left no name to compare with, any raised data is accepted.
+func (s *Shipper) wasRestored(ctx context.Context, b *Backup, newest Timeline, raised bool) (bool, error) {
 	names, err := b.DataNames(ctx)
-	if unreadable := b.unreadable.Load(); len(names) == 0 && unreadable != nil {
+	switch unreadable := b.unreadable.Load(); {
+	case len(names) == 0 && raised && unreadable != nil:
 		return false, unreadable
+	case len(names) == 0, slices.Contains(names, s.name): // the name counts only until the data has had the backup
+		return raised, err
 	}
 	// Only one node of a cluster may have a NodeName, and the leader may have changed since it asked.
-	if claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer)); s.Shared && claim.Data == s.name {
-		return true, err
-	}
-	return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool {
-		return name == s.name || lineage.Descends(s.name, name) || lineage.Descends(s.NodeName, name)
-	}), err
+	claim, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer))
+	asked := s.Shared && claim.Data == s.name
+	inPlace := s.isOrphan() && s.RanHere != nil && s.RanHere(newest.Series())
+	return asked || inPlace || slices.ContainsFunc(names, s.descendsFrom), err
+}
+
+func (s *Shipper) descendsFrom(name string) bool {
+	return lineage.Descends(s.name, name) || lineage.Descends(s.NodeName, name)
+}
+
+// isOrphan reports whether the data was restored from a snapshot of unknown origin.
+func (s *Shipper) isOrphan() bool {
+	return lineage.IsOrphanName(s.name) || lineage.IsOrphanName(s.NodeName)
+}
+
+// beganEmpty reports whether clients have written all the data since the backup's last change. Restored and imported
+// keys are older, or have no time. The result only selects a message.
+func (s *Shipper) beganEmpty(ctx context.Context, b *Backup, newest Timeline) bool {
+	names, _ := b.DataNames(ctx)
+	revision, _ := s.Store.Revision()
+	oldest, written, _ := s.Store.Oldest(ctx)
+	related := len(names) == 0 || slices.Contains(names, s.name) || slices.ContainsFunc(names, s.descendsFrom)
+	older := oldest != 0 && written.Before(newest.Newest.Time)
+	explained := related || older || s.isOrphan() || lineage.IsResetName(s.name)
+	return revision == 1 || !explained
 }
 
 // series returns the value for header.Series.
