@@ -144,7 +144,7 @@ func (f formation) mayFound(s *survey) error {
 	}
 	if len(s.failures) > 0 {
 		return fmt.Errorf("a new cluster needs an answer from every node, since a silent one may have the data: %w. "+
-			"If it is gone for good, and no node has data, run keelson restore on one node", s.err())
+			"If it is gone for good, run keelson join --recover or keelson restore on one node", s.err())
 	}
 	var withData []profile
 	for i, p := range s.waiting {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
@@ -127,7 +126,7 @@ func (c *newcomer) claim(s *survey) error {
 // findCluster sets the IDs of a new node that manages its own membership. The listeners are open.
 func (n *Node) findCluster(ctx context.Context) error {
 	hasData, err := n.hasData(ctx)
-	first, restored := len(n.set.Join) == 0, hasData && lineage.Load(n.dir).IsPrepared()
+	first, restored := len(n.set.Join) == 0, hasData && seat.Load(n.dir).Founder
 	switch {
 	case err != nil:
 		return err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -61,7 +60,7 @@ func (s *Store) Skipped() []pack.Gap {
 // ChangedSince returns the number of clients' current keys that were written after a revision.
 func (s *Store) ChangedSince(revision int64) (keys int) {
 	s.current().ascend(span{unbounded: true}, revision, func(e *entry) bool {
-		own := strings.HasPrefix(e.key, rolemark.Reserved) || strings.HasPrefix(e.key, purge.Prefix)
+		own := strings.HasPrefix(e.key, rolemark.Reserved) || strings.HasPrefix(e.key, ".keelson/")
 		if e.last.main > revision && !e.last.tombstone() && !own {
 			keys++
 		}

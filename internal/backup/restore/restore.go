@@ -36,6 +36,7 @@ type Job struct {
 	Config driver.Config // with an initial cluster, the data becomes one of its nodes
 
 	Replace, DryRun, WithoutAuth bool
+	Founder                      bool // the node has --join, and is to start its cluster from this data
 	Rehearsal                    bool // the data stays a stranger to the backups, so it can never take them over
 
 	Backup    *continuous.Backup // that the data is to continue; may be nil

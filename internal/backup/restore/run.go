@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -153,6 +154,11 @@ func (j *Job) record(ctx context.Context) (withdraw func()) {
 // markDirectory leaves what the next server must know beside the data.
 func (j *Job) markDirectory(ctx context.Context) error {
 	dir := j.To.Directory()
+	if dir != "" && (j.Founder || !layout.Lacks(dir, layout.Seat)) {
+		if err := seat.Appoint(dir); err != nil {
+			return err
+		}
+	}
 	switch {
 	case j.Rehearsal:
 		return durable.Write(filepath.Join(dir, layout.Rehearsal), nil)

@@ -24,6 +24,7 @@ import (
 // parseCluster refuses settings with which the node could not start afterwards. A node with --join
 // gets a single server's data, from which it founds the cluster.
 func (r *recovery) parseCluster(c driver.ClusterConfig) error {
+	r.Founder = len(c.Join) > 0
 	members, err := c.Members()
 	switch {
 	case err != nil:

@@ -18,7 +18,8 @@ import (
 // Seat is the content of layout.Seat. Fields may be added, but not changed.
 type Seat struct {
 	Holder   lineage.Writer `json:"holder"`
-	PeerURLs []string       `json:"peerURLs"` // of the other members
+	PeerURLs []string       `json:"peerURLs"`          // of the other members
+	Founder  bool           `json:"founder,omitempty"` // the operator has chosen this data to start the cluster again
 }
 
 // Load returns the seat of the data directory dir. It is zero if there is none, or it cannot be read.
@@ -40,9 +41,17 @@ func holder(dir string) lineage.Writer {
 // IsHere reports whether dir is known to be where its member has last run.
 func IsHere(dir string) bool { return Load(dir).Holder.Is(holder(dir)) }
 
-// Take records that the member runs here. It writes only if something has changed.
+// Take records that the member runs here.
 func Take(dir string, peerURLs []string) error {
-	text, err := json.Marshal(Seat{holder(dir), peerURLs})
+	return Seat{Holder: holder(dir), PeerURLs: peerURLs}.save(dir)
+}
+
+// Appoint makes the data in dir the founder, until it becomes a member.
+func Appoint(dir string) error { return Seat{PeerURLs: Load(dir).PeerURLs, Founder: true}.save(dir) }
+
+// save writes only if something has changed.
+func (s Seat) save(dir string) error {
+	text, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
@@ -63,13 +62,18 @@ func NewJoin(ctx context.Context, m *Machine, r JoinRequest, peers func(tokenFil
 	} else if j.systemctl(ctx, "is-active keelson") != nil {
 		return nil, ErrNoCluster.Errorf("this machine belongs to no cluster, and keelson is not running. %s", noClusterHint)
 	}
+	if stored.Cluster != nil && j.Node.TokenFile != "" {
+		j.planOwnFile()
+	}
 	j.planWiring(ctx)
 	return j, nil
 }
 
 // concernsCluster is false for a server whose wiring is all that can be repaired.
 func (j *Join) concernsCluster() bool {
-	return j.Node.TokenFile != "" || len(j.PeerURLs)+len(j.Replace) > 0 || j.Recover || j.Rejoin || j.Moved || j.OwnURL != ""
+	asked := len(j.PeerURLs)+len(j.Replace) > 0 || j.Recover || j.Rejoin || j.Moved || j.OwnURL != ""
+	lostSettings := !j.IsNode && drivers.IsNode(j.DataDir)
+	return asked || lostSettings || j.Node.TokenFile != ""
 }
 
 func (j *Join) tokenFile() string { return cmp.Or(j.Node.TokenFile, j.Root+tokenFile) }
@@ -122,8 +126,8 @@ func (j *Join) observe(ctx context.Context) (err error) {
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return j.network.local(ctx, url) == j.OwnURL }) {
 		j.Own.PeerURLs = []string{j.OwnURL} // the list may have a name for it
 	}
-	j.seated, j.restored = seat.IsHere(j.DataDir), lineage.Load(j.DataDir).IsPrepared()
-	j.hasData = j.isNode() || j.Damage != nil || j.restored
+	j.seated = seat.IsHere(j.DataDir)
+	j.hasData = j.isNode() || j.Damage != nil
 	if !j.hasData {
 		revision, err := j.Revision(ctx)
 		j.hasData = revision > 1 || err != nil // what cannot be read may be data

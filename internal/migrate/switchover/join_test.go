@@ -21,7 +21,7 @@ func situationOf(words string) (s situation) {
 	s.OwnURL = all[2].PeerURLs[0]
 	flags := map[string]*bool{
 		"--new": &s.New, "--recover": &s.Recover, "--rejoin": &s.Rejoin, "--moved": &s.Moved, "data": &s.hasData,
-		"restored": &s.restored, "seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign, "split": &s.Split,
+		"seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign, "split": &s.Split,
 	}
 	for _, word := range strings.Fields(words) {
 		switch word, value, _ := strings.Cut(word, "="); word {
@@ -97,8 +97,7 @@ func TestJobs(t *testing.T) {
 		{words: "--recover", job: JobRestore},
 		{words: "one --recover", refusal: ErrNoMajority},
 		{words: "doubt --recover", refusal: ErrSurvivor},
-		{words: "data --recover", refusal: ErrOwnData},
-		{words: "data restored --recover", job: JobResume},
+		{words: "data --recover", job: JobResume},
 	} {
 		s := situationOf(tt.words)
 		var gone []clusterspec.Member

@@ -52,16 +52,15 @@ const (
 	JobFound   Job = "found"   // it forms a cluster together with others
 	JobForce   Job = "force"   // it continues without the other members
 	JobRestore Job = "restore" // it starts a cluster from a backup
-	JobResume  Job = "resume"  // it starts a cluster from data that has been restored
+	JobResume  Job = "resume"  // it starts a cluster from a single server's data, as after a restore
 )
 
 // situation is all that decides a job. Its methods are pure.
 type situation struct {
 	JoinRequest
 	clusterspec.View
-	hasData  bool // of any kind
-	restored bool // the data comes straight from keelson restore
-	seated   bool // the member has last run on this machine
+	hasData bool // of any kind
+	seated  bool // the member has last run on this machine
 }
 
 func (s situation) isNode() bool { return s.Own.ID != 0 }
@@ -146,10 +145,8 @@ func (s situation) jobWithoutCluster() (Job, error) {
 	switch {
 	case s.New:
 		return JobFound, s.checkSilence()
-	case s.Recover && s.restored:
-		return JobResume, s.checkSilence()
 	case s.Recover && s.hasData:
-		return "", ErrOwnData.Errorf("this machine has the data of a single server: to replace it with a backup, run keelson restore first")
+		return JobResume, s.checkSilence()
 	case s.Recover:
 		return JobRestore, s.checkSilence()
 	}
@@ -226,7 +223,7 @@ func (s situation) size(job Job, configured int) int {
 	if job == JobFound {
 		return len(s.PeerURLs)
 	}
-	if job == JobAdd {
+	if job == JobAdd || configured == 0 && !s.Serving {
 		configured = cmp.Or(s.Size, configured)
 	}
 	if configured == 0 {

@@ -68,6 +68,8 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		if err := j.planRestore(ctx); err != nil {
 			return err
 		}
+	case JobResume:
+		j.add("start the cluster again from the data in "+j.DataDir, func(context.Context) error { return seat.Appoint(j.DataDir) })
 	case JobKeep:
 		if j.hasMoved() {
 			j.Notes = append(j.Notes, "Kubernetes' own certificates and manifests may name the old address: this command leaves them alone.")
@@ -75,6 +77,19 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	}
 	j.add("enable keelson, and start it at "+j.OwnURL, j.start)
 	return nil
+}
+
+// planOwnFile protects from a template the settings that an earlier release's migration has put into the operator's file.
+func (j *Join) planOwnFile() {
+	if stored, err := generated.Read(j.ConfigFile); err != nil || stored["token-file"].Value != "" {
+		return
+	}
+	var settings [][2]string
+	for _, key := range []string{"listen-peer-urls", "join", "cluster-size", "token-file"} {
+		settings = append(settings, [2]string{key, j.Setting(key)})
+	}
+	text := "copy the cluster's settings to " + generated.Path(j.ConfigFile)
+	j.Steps = slices.Insert(j.Steps, 0, Step{text, func(context.Context) error { return j.generate(settings) }})
 }
 
 // checkPeerPort finds another program on the port, such as etcd.

@@ -85,12 +85,12 @@ const (
 )
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, NodeMarker, Raft, NewRaft}
+var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, Seat, NodeMarker, Raft, NewRaft}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
 	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
-	return slices.Contains(names, name) || name == Seat || strings.HasPrefix(name, BeforeRepair)
+	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 
 // State is what the files of a data directory say about it. Without the directory's lock it may be out of date.
