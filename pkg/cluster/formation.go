@@ -59,6 +59,9 @@ func (f formation) decide(s *survey) (plan, error) {
 		if err := cmp.Or(s.founder(), s.severalWithData(f.self)); err != nil {
 			return plan{}, err
 		}
+		if len(s.failures) > 0 && !f.overdue {
+			return plan{}, fmt.Errorf("this node was restored, and gives the others a moment to start: %w", s.err())
+		}
 		return plan{step: stepFound}, nil // a silent address may belong to a machine that was removed long ago
 	case f.backupUnread && s.needsBackups(f.size):
 		return plan{step: stepReadBackup}, nil

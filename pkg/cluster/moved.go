@@ -77,9 +77,6 @@ func (n *Node) recordSeat() {
 	for _, m := range without(n.routes.members.Members, n.id.Node) {
 		urls = append(urls, m.PeerURLs...)
 	}
-	if urls == nil { // after a restore, the former members are still to join
-		urls = seat.Load(n.dir).PeerURLs
-	}
 	if err := seat.Take(n.dir, urls); err != nil {
 		n.log.WithError(err).Warn("cannot record the members' addresses; trying again at the next start")
 	}

@@ -45,6 +45,26 @@ func TestRestoreAfterReplacements(t *testing.T) {
 	oneCluster("saved", b, a.start())
 }
 
+// TestLostNodesReturn: one node with the old data does not stop a restored node, but a majority does.
+func TestLostNodesReturn(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
+	a, b, c := all[0], all[1], all[2]
+	a.start().serves().put("saved")
+	oneCluster("saved", a, b.join(a).start().serves(), c.join(a).start())
+	keelson(t, "snapshot", "save", "--endpoints="+a.cfg.ListenClientURLs[0], file)
+	b.halt()
+	c.halt()
+	keelson(t, "restore", file, "--yes", "--data-dir="+a.wipe().cfg.DataDir, "--join="+a.url())
+	a.join(a).start().serves()
+	b.start()
+	a.shows("has found another cluster")
+	a.serves().put("later")
+	c.start()
+	a.refuses("takes this node for")
+}
+
 func keelson(t *testing.T, args ...string) {
 	t.Helper()
 	c := cmd.New()

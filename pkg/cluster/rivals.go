@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -69,6 +71,10 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 	if !n.alwaysAlone() {
 		return nil
 	}
+	if strings.HasPrefix(method, raftService) && n.outranks(ctx) {
+		n.noteStray()
+		return status.Error(codes.Unavailable, "this node was restored, and has started the cluster again: run keelson join --rejoin")
+	}
 	if !known && strings.HasPrefix(method, raftService) {
 		if err == nil {
 			failed(n.claimed(ctx, head == 0))
@@ -79,6 +85,15 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 		failed(n.giveWay(fmt.Sprintf("node %x takes this node for a member of its cluster, but this node has never had other members", from)))
 	}
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
+}
+
+// outranks reports whether this node was restored in place of the caller's cluster, which does not serve.
+func (n *Node) outranks(call context.Context) bool {
+	if !seat.Load(n.dir).Founder {
+		return false
+	}
+	callers := n.survey(call, raftpeer.CallerAddresses(call), profile{}).members
+	return !slices.ContainsFunc(callers, func(p profile) bool { return p.Leader != 0 })
 }
 
 // claimed handles a call from a node of another cluster. Either this node has lost its data
@@ -118,7 +133,7 @@ func (n *Node) giveWay(what string) error {
 }
 
 func (n *Node) errClaimed(what string) error {
-	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued it and an old node has started again. Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
+	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued or restored it and an old node has started again. Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
 		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, layout.Claimed), wayBack)
 }
 
@@ -171,7 +186,7 @@ func (n *Node) watchRivals(ctx context.Context) error {
 			if !n.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
 				pause = rareRivalPause
 			}
-		case n.alwaysAlone() && (!n.set.mayFound() || n.unwritten(ctx)):
+		case n.alwaysAlone() && !seat.Load(n.dir).Founder && (!n.set.mayFound() || n.unwritten(ctx)):
 			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", errOwnData(n.dir), found[at])
 		case n.rival.Swap(&found[at]) == nil:
 			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])

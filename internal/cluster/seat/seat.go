@@ -41,12 +41,17 @@ func holder(dir string) lineage.Writer {
 // IsHere reports whether dir is known to be where its member has last run.
 func IsHere(dir string) bool { return Load(dir).Holder.Is(holder(dir)) }
 
-// Take records that the member runs here.
+// Take records that the member runs here, with others at peerURLs. A founder keeps its record until it is joined.
 func Take(dir string, peerURLs []string) error {
-	return Seat{Holder: holder(dir), PeerURLs: peerURLs}.save(dir)
+	s := Seat{PeerURLs: peerURLs}
+	if len(peerURLs) == 0 {
+		s = Load(dir)
+	}
+	s.Holder = holder(dir)
+	return s.save(dir)
 }
 
-// Appoint makes the data in dir the founder, until it becomes a member.
+// Appoint makes the data in dir the founder.
 func Appoint(dir string) error { return Seat{PeerURLs: Load(dir).PeerURLs, Founder: true}.save(dir) }
 
 // save writes only if something has changed.

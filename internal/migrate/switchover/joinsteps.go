@@ -57,6 +57,13 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	if takesSeat {
 		j.add("record that "+label(j.Own)+" has moved to this machine", func(context.Context) error { return seat.Take(j.DataDir, nil) })
 	}
+	if claimed := filepath.Join(j.DataDir, layout.Claimed); j.Job != JobAdd && exists(claimed) {
+		if !j.Recover {
+			return ErrOwnData.Errorf("this node has given way to another cluster. To keep its data, stop the other nodes, and add --recover. %s",
+				rejoinHint)
+		}
+		j.add("let this node serve, although it has given way to another cluster", func(context.Context) error { return remove(claimed) })
+	}
 	switch j.Job {
 	case JobAdd:
 		j.planSnapshotDir(settings)
