@@ -81,7 +81,7 @@ func k3sNamesKeelson(root fs.FS) bool {
 
 // wired is the plan of a machine whose data is in keelson, whether or not it has had a migration.
 func (j *Join) wired(onKubeadm bool) *Plan {
-	return &Plan{Machine: j.Machine, journal: journal{Kubeadm: onKubeadm, OnKeelson: true}, toKeelson: true}
+	return &Plan{Machine: j.Machine, journal: journal{Kubeadm: onKubeadm, OnKeelson: true, Cluster: new(clusterMove)}, toKeelson: true}
 }
 
 // checkNoDatastore refuses a machine whose Kubernetes has data elsewhere. It may be another cluster's, or the only copy.
