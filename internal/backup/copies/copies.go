@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -98,16 +99,21 @@ func purgeCopy(ctx context.Context, path string, all, before purge.List, lookUp 
 	if err != nil {
 		return nil, err
 	}
-	rewrite, open := rewriteDirectory, openDirectory
+	rewrite, scan := rewriteDirectory, scanDirectory
 	if stamp == path {
-		rewrite, open = rewriteSnapshot, openSnapshot
+		rewrite, scan = rewriteSnapshot, scanSnapshot
 	}
 	var remains error
 	wasDone := slices.ContainsFunc(slices.Concat(all, before), func(p purge.Purge) bool { return p.Time.Equal(date) })
 	if !wasDone && len(purges) < len(all) {
-		if r, err := open(ctx, path); err == nil { // replaced data is often damaged, and pending has judged it by its revision
-			keys = search(ctx, r, all, purges.Ranges(), lookUp)
-		}
+		rewritten := purges.Ranges()
+		_ = scan(ctx, path, func(r *eventlog.Record) error { // replaced data is often damaged, and pending has judged it by its revision
+			found, err := hasPurgedValue(ctx, r, all, lookUp)
+			if found && !rewritten.Has(string(r.Key)) {
+				keys = append(keys, string(r.Key))
+			}
+			return err
+		})
 	}
 	if len(keys) > 0 {
 		remains = fmt.Errorf("it was set aside after the purge, but has a purged version of %s", keys[0])
