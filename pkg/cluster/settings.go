@@ -128,7 +128,8 @@ func (c *settings) resolvePeerURLs(name string) error {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
 	}
 	if len(c.listen) == 0 {
-		return errors.New("the data directory belongs to a cluster node: set --listen-peer-urls to the URLs at which the other nodes reach it")
+		return errors.New("the data directory belongs to a cluster node: set --listen-peer-urls to the URLs at which the other nodes reach it. " +
+			"If a template has dropped the settings of a migration, run keelson join")
 	}
 	if len(c.self.PeerURLs) == 0 { // it was up before: the cluster knows better
 		c.self.PeerURLs = urlStrings(c.listen)

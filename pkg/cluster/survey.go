@@ -65,7 +65,10 @@ func (p profile) claimed() []string {
 	return p.PeerURLs
 }
 
-func (p profile) serves() bool { return p.Ready && p.Leader != 0 }
+func (p profile) serves() bool {
+	untold := p.Process == "" // by an earlier release
+	return p.Leader != 0 && (p.Ready || untold)
+}
 
 func (p profile) String() string { return strings.Join(p.PeerURLs, ",") }
 

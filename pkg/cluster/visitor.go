@@ -85,7 +85,7 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 			switch isLocal := slices.ContainsFunc(local, func(l profile) bool { return l.ID == p.ID && l.Process == p.Process }); {
 			case isLocal:
 				view.Running, view.Serving = true, p.serves()
-			case p.Cluster == 0:
+			case len(p.Members) == 0:
 			case p.ID == stored.ID && !p.otherCluster(stored):
 				view.Original = d.address
 				fallthrough
@@ -95,11 +95,14 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 		}
 	}
 	members := slices.DeleteFunc(slices.Concat(others, local), func(p profile) bool { return len(p.Members) == 0 })
-	for _, p := range members {
+	for i, p := range members {
 		if p.otherCluster(members[0]) {
 			continue
 		}
-		view.Up, view.Size = append(view.Up, p.ID), max(view.Size, p.Size)
+		if i < len(others) {
+			view.Up = append(view.Up, p.ID)
+		}
+		view.Size = max(view.Size, p.Size)
 		view.Foreign = stored.ID != 0 && p.otherCluster(stored)
 		if p.ID == p.Leader {
 			view.Leader = raftlog.Member{ID: p.ID, PeerURLs: p.claimed()}
@@ -108,7 +111,9 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 			view.Members = p.Members
 		}
 	}
-	view.Split = slices.ContainsFunc(others, func(p profile) bool { return p.otherCluster(others[0]) || p.splitFrom(others[0]) })
+	if i := slices.IndexFunc(others, func(p profile) bool { return p.otherCluster(others[0]) || p.splitFrom(others[0]) }); i >= 0 {
+		view.Split = []string{others[0].String(), others[i].String()}
+	}
 }
 
 func (n *Node) compareLogs(ctx context.Context, view *clusterspec.View, seen sightings) error {
@@ -126,7 +131,7 @@ func (n *Node) compareLogs(ctx context.Context, view *clusterspec.View, seen sig
 	return err
 }
 
-// State reports whether a node answers at peerURL, and whether it serves as a voter that is listed there.
+// State reports whether a node answers at peerURL, and whether it serves.
 func (v Visitor) State(ctx context.Context, peerURL string) (running, serving bool) {
 	n, err := v.node()
 	if err != nil {

@@ -198,7 +198,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	if err := c.applyPreset(fs); err != nil {
 		return err
 	}
-	c.share(fs)
+	c.share(fs, environ)
 	return c.ignoreNestedWALDir()
 }
 

@@ -6,10 +6,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // share collects the settings that a node offers to those that join it.
-func (c *Config) share(fs *pflag.FlagSet) {
+func (c *Config) share(fs *pflag.FlagSet, environ []string) {
 	if c.Server.Cluster.TokenFile == "" {
 		return
 	}
@@ -28,6 +29,9 @@ func (c *Config) share(fs *pflag.FlagSet) {
 		if value, isShared := shared[name]; isShared && value == "" {
 			shared[name] = "none"
 		}
+	}
+	if s3config.HasKeys(environ) {
+		shared[clusterspec.HasS3Keys] = "true"
 	}
 	c.Server.Cluster.Shared = shared
 }

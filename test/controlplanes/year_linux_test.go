@@ -58,7 +58,7 @@ func (n *node) does(command string) {
 	n.t.Helper()
 	const state = "find /etc -type f -exec cksum {} +; ls /run/wanted"
 	before := n.run(state)
-	n.until(command + " --dry-run") // the others may be electing a leader
+	n.run(command + " --dry-run")
 	if after := n.run(state); after != before {
 		n.t.Fatalf("the dry run has changed\n%s\nto\n%s", before, after)
 	}
@@ -153,7 +153,6 @@ func (y *year) replaceDead() {
 	first, n := y.nodes[0], y.buy()
 	n.refuses(y.replace, "cp3 is running")
 	y.nodes[2].kill()
-	first.until(keelsonctl + "put led yes")
 	n.refuses(y.add, "--replace=cp3")
 	y.enlist(n, 2, y.replace, first)
 	first.until("kubectl delete --ignore-not-found node cp3")
@@ -165,7 +164,6 @@ func (y *year) renewRunning() {
 	first, old := y.nodes[0], y.nodes[1]
 	y.enlist(y.buy(), 1, y.add, first)
 	first.run("kubectl delete node " + old.name)
-	first.until(status + " | grep 'removed when it stops'")
 	old.kill()
 	first.until(status + " | grep 'was removed, because its Node cp2'")
 }
@@ -230,6 +228,8 @@ func (y *year) loseTwo() {
 	}
 	y.enlist(n, 1, y.rejoin, first)
 	late.boot() // with its old data
+	late.until(status + " | grep -e --rejoin")
+	late.refuses(y.revive, "may have writes that the cluster lacks")
 	late.does(strings.Replace(y.rejoin, "10.0.0.1", first.address, 1))
 }
 
@@ -247,7 +247,10 @@ func (y *year) loseAll() {
 	first.initKubernetes(configuration)
 	y.nodes[0] = first
 	y.load.add(first)
-	y.enlist(y.buy(), 1, y.rejoin, first)
+	second := y.buy()
+	y.host("cp -r " + old.root + "/etc/keelson " + second.root + "/etc")
+	second.refuses(y.revive, first.name+" has restored this backup")
+	y.enlist(second, 1, y.rejoin, first)
 	y.enlist(y.buy(), 2, y.rejoin, first)
 }
 
@@ -290,7 +293,9 @@ func TestGuide(t *testing.T) {
 		clone := r.newNode(4)
 		last.kill()
 		r.host("cp -a cp3/var/lib/keelson cp4/var/lib; cp -a cp3/etc/{keelson,machine-id} cp4/etc")
+		clone.run("systemctl start --no-block keelson")
 		clone.refuses("keelson join", "may be a copy")
+		clone.refuses("keelson join --rejoin", "--replace=cp3")
 		last.boot()
 		check()
 		clone.refuses("keelson join --moved", "which runs at 10.0.0.3")
@@ -314,5 +319,22 @@ func TestGuide(t *testing.T) {
 		}
 		check()
 		heir.until("keelson member list | grep '^cp1 .*https://10.0.0.2:2380'")
+
+		// The only survivor has missed a write that the backup has.
+		heir.kill()
+		first.until(keelsonctl + "put /late yes")
+		first.until("keelson get --from=" + r.dir + "/shared /late")
+		first.kill()
+		second.kill()
+		heir.boot()
+		heir.until("keelson join --recover --dry-run | grep 'backup is AHEAD'")
+		heir.run("systemctl stop keelson; keelson restore --yes")
+		heir.does("keelson join --recover")
+		for _, n := range r.nodes[:2] {
+			n.boot()
+			n.does("keelson join --rejoin " + heir.address)
+		}
+		check()
+		first.says(keelsonctl+"get /late", "yes")
 	})
 }

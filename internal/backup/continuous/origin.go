@@ -108,7 +108,7 @@ func (b *Backup) Origins(ctx context.Context) (all []lineage.Timeline, _ error) 
 	timelines, err := b.Timelines(ctx)
 	for _, t := range timelines {
 		if !t.Empty() && (t.Restorable() || t.Reason != reasonChosen) {
-			all = append(all, lineage.Timeline{Number: t.Number, Series: t.Series(), Newest: time.Unix(t.tip.Time, 0)})
+			all = append(all, lineage.Timeline{Number: t.Number, Series: t.Series(), Newest: time.Unix(t.tip.Time, 0), Revision: t.Newest.Revision})
 		}
 	}
 	return all, err

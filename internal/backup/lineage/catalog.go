@@ -11,9 +11,10 @@ import (
 
 // Timeline is a part of a continuous backup that has data.
 type Timeline struct {
-	Number int64
-	Series string // empty if damage hides it
-	Newest time.Time
+	Number   int64
+	Series   string // empty if damage hides it
+	Newest   time.Time
+	Revision int64 // the newest; 0 if unknown
 }
 
 // Catalog has the backups of some locations, with their origins. Its methods do no I/O.

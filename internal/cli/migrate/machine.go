@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -86,6 +87,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			return s.Revision, err
 		},
 		Node: server.Cluster, Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
+		Catalog: transfer.ServiceBackups, HasS3Keys: s3config.HasKeys(service.Environ) || flags.Flags.Changed("snapshot-s3-env-file"),
 		IsBlank: func(ctx context.Context) bool {
 			reset := lineage.Load(dir)
 			if reset.Began != lineage.Reset {

@@ -135,19 +135,28 @@ func (c catalog) errEmpty() error {
 // moment prints a time in a form that --at accepts.
 func moment(t time.Time) string { return t.Local().Format(time.RFC3339) }
 
-// OtherStore describes a store other than the one with this ID whose backups are in the locations of the
-// installed service, or returns "". A store that a reset has discarded does not count.
-func OtherStore(ctx context.Context, id string) (string, error) {
+// ServiceBackups returns the backups in the locations of the installed service, and that service as their writer.
+func ServiceBackups(ctx context.Context) (none lineage.Catalog, nobody lineage.Writer, _ error) {
 	cmd := new(cobra.Command)
 	s := addServerSettings(cmd)
 	if err := s.load(cmd, nil); err != nil {
-		return "", err
+		return none, nobody, err
 	}
 	c, err := s.backups(s.WithS3(ctx), cmd)
 	if err != nil && !errors.Is(err, errNoLog) {
-		return "", fmt.Errorf("cannot check keelson's backup locations: %w", err)
+		return none, nobody, fmt.Errorf("cannot check keelson's backup locations: %w", err)
 	}
-	own := c.Own(writerOf(s.DataFlags, s.data))
+	return c.Catalog, writerOf(s.DataFlags, s.data), nil
+}
+
+// OtherStore describes a store other than the one with this ID whose backups are in the locations of the
+// installed service, or returns "". A store that a reset has discarded does not count.
+func OtherStore(ctx context.Context, id string) (string, error) {
+	c, writer, err := ServiceBackups(ctx)
+	if err != nil {
+		return "", err
+	}
+	own := c.Own(writer)
 	for _, store := range c.Stores() {
 		r, _ := c.Resolve(store.Series)
 		_, ships := c.TimelineOf(r)

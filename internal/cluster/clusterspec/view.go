@@ -14,11 +14,11 @@ type View struct {
 
 	// The cluster that answers. It is that of the other machines, if any answers.
 	Members  []Member
-	Up       []uint64
-	Leader   Member // zero if nobody leads
-	Foreign  bool   // Own belongs to another cluster
-	Split    bool   // the other machines belong to several clusters
-	Size     int    // the highest --cluster-size
+	Up       []uint64 // on other machines
+	Leader   Member   // zero if nobody leads
+	Foreign  bool     // Own belongs to another cluster
+	Split    []string // the URLs of two other machines that belong to different clusters
+	Size     int      // the highest --cluster-size
 	Settings map[string]string
 
 	Failure error // why addresses have not answered
@@ -36,6 +36,9 @@ var SharedSettings = []string{
 	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "snapshot-s3-ca-file", "backup-encrypt-to",
 	"continuous-backup", "continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention",
 }
+
+// HasS3Keys is a key of View.Settings if the member has static credentials.
+const HasS3Keys = "has-s3-keys"
 
 // PilesUp reports whether one more voter, beside those that are down, would leave a cluster that cannot lose a node.
 // Replacing machines one at a time would then end without a majority.

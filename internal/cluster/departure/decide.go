@@ -32,8 +32,8 @@ func allDeleted(voters []voter) bool {
 	return !slices.ContainsFunc(voters, func(v voter) bool { return v.hasNode })
 }
 
-// next returns the member to remove now, or 0. A running member may get its Node back, so it
-// stays unless switching off the machines without a Node would cost the majority.
+// next returns the member to remove now, or 0. A running member may get its Node back, so it stays while
+// its vote lets the cluster survive a further failure, and the machines with a Node have a majority.
 func next(voters []voter, witnesses int) uint64 {
 	departing := slices.DeleteFunc(slices.Clone(voters), func(v voter) bool { return v.deleted < settleTime })
 	if len(departing) == 0 || allDeleted(voters) {
@@ -41,7 +41,7 @@ func next(voters []voter, witnesses int) uint64 {
 	}
 	first := slices.MaxFunc(departing, func(a, b voter) int { return cmp.Compare(a.down, b.down) })
 	votes := len(voters) + witnesses
-	if first.down >= restartTime || votes-len(departing) <= votes/2 {
+	if first.down >= restartTime || votes%2 == 0 || votes-len(departing) <= votes/2 {
 		return first.id
 	}
 	return 0

@@ -60,6 +60,8 @@ func TestDepartures(t *testing.T) {
 		"never had a Node":         {"join:123 node:12 off:3", ""},
 		"a worker":                 {"join:123 node:12 worker:3 delete:3 off:3", ""},
 		"all Nodes by accident":    {"join:123 node:123 delete:12 delete:3 node:1 off:3", ""},
+		"after its replacement":    {"join:1234 node:1234 delete:3", "3"},
+		"two of three":             {"join:123 node:123 delete:23", "23"},
 		"one of two":               {"join:12 node:12 delete:2", "2"},
 		"one of two and a witness": {"join:12 witness:1 node:12 delete:2", ""},
 		"half of the voters":       {"join:123456 node:123456 delete:456", "4"},

@@ -77,7 +77,8 @@ func Moved(id string, peerURLs []string, hasToken bool) string {
 	if !hasToken {
 		return "Restore its old address, or " + update
 	}
-	return "On that node, run keelson join with the addresses of the others. Without the systemd service, " + update
+	return "On that node, run keelson join with the addresses of the others. " +
+		"Without the systemd service, make sure that it is not a copy, " + update
 }
 
 // WALFlag is the setting that puts the Raft log on another disk.

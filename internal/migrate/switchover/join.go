@@ -5,18 +5,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
+
+// electionTime covers an election with k3s's timeout of 5 s.
+const electionTime = 20 * time.Second
 
 // Peers reaches the nodes of a cluster with its token.
 type Peers interface {
@@ -72,7 +80,7 @@ func NewJoin(ctx context.Context, m *Machine, r JoinRequest, peers func(tokenFil
 // concernsCluster is false for a server whose wiring is all that can be repaired.
 func (j *Join) concernsCluster() bool {
 	asked := len(j.PeerURLs)+len(j.Replace) > 0 || j.Recover || j.Rejoin || j.Moved || j.OwnURL != ""
-	lostSettings := !j.IsNode && drivers.IsNode(j.DataDir)
+	lostSettings := exists(j.tokenFile()) && drivers.IsNode(j.DataDir)
 	return asked || lostSettings || j.Node.TokenFile != ""
 }
 
@@ -97,6 +105,9 @@ func (j *Join) planNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if len(gone) < len(j.Replace) {
+		j.Notes = append(j.Notes, "--replace names a member that is not on another machine, or no longer exists.")
+	}
 	j.Waiting = j.Job == JobFound || j.Job == JobKeep && !j.hasMajority()
 	settings, err := j.settings(ctx)
 	if err != nil {
@@ -120,8 +131,13 @@ func (j *Join) observe(ctx context.Context) (err error) {
 			own = append(own, url)
 		}
 	}
-	if j.View, err = j.peers.Look(ctx, own, slices.Concat(j.PeerURLs, j.Node.Join)); err != nil {
-		return err
+	for began := time.Now(); ; jobs.Sleep(ctx, time.Second) {
+		if j.View, err = j.peers.Look(ctx, own, slices.Concat(j.PeerURLs, j.Node.Join)); err != nil {
+			return err
+		}
+		if !j.isChanging() || time.Since(began) > electionTime {
+			break
+		}
 	}
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return j.network.local(ctx, url) == j.OwnURL }) {
 		j.Own.PeerURLs = []string{j.OwnURL} // the list may have a name for it
@@ -149,7 +165,6 @@ func (j *Join) settings(ctx context.Context) (changed [][2]string, _ error) {
 			return nil, ErrNoAddress.Errorf("--new needs the address of every node once, including this one's, %s", hostOf(j.OwnURL))
 		}
 		set("join", strings.Join(join, ","), strings.Join(slices.Sorted(slices.Values(j.Node.Join)), ","))
-		set("token-file", j.tokenFile(), j.Node.TokenFile)
 		if now := strings.Join(j.Node.ListenPeerURLs, ","); now != "" {
 			set("listen-peer-urls", j.OwnURL, now)
 		}
@@ -174,7 +189,23 @@ func (j *Join) settings(ctx context.Context) (changed [][2]string, _ error) {
 		}
 		set(key, value, now)
 	}
-	return changed, j.CheckSettings(changed)
+	if len(changed) > 0 || j.Node.TokenFile == "" { // a template may drop it
+		set("token-file", j.tokenFile(), "")
+	}
+	return changed, j.checkStart(changed)
+}
+
+// checkStart fails if the service could not work with the changed settings.
+func (j *Join) checkStart(changed [][2]string) error {
+	if j.Job != JobAdd {
+		return j.CheckSettings(changed)
+	}
+	usesBucket := slices.ContainsFunc(slices.Collect(maps.Values(j.Settings)), objstore.IsS3)
+	if usesBucket && j.Settings[clusterspec.HasS3Keys] != "" && !j.HasS3Keys {
+		return ErrNoToken.Errorf("this machine lacks the keys of the cluster's bucket: copy %s from a member", s3EnvFile)
+	}
+	empty := [2]string{"data-dir", filepath.Join(j.DataDir, "none")} // the present data may be damaged
+	return j.CheckSettings(append(slices.Clip(changed), empty))
 }
 
 // joinURLs returns where the node is to look. It has no other address of this machine, so the node finds its own in it.

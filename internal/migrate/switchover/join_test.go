@@ -21,7 +21,7 @@ func situationOf(words string) (s situation) {
 	s.OwnURL = all[2].PeerURLs[0]
 	flags := map[string]*bool{
 		"--new": &s.New, "--recover": &s.Recover, "--rejoin": &s.Rejoin, "--moved": &s.Moved, "data": &s.hasData,
-		"seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign, "split": &s.Split,
+		"seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign,
 	}
 	for _, word := range strings.Fields(words) {
 		switch word, value, _ := strings.Cut(word, "="); word {
@@ -39,6 +39,8 @@ func situationOf(words string) (s situation) {
 			s.OwnURL = "https://10.0.0.4:2380"
 		case "original":
 			s.Original = "10.0.0.3:2380"
+		case "split":
+			s.Split = []string{"https://10.0.0.1:2380", "https://10.0.0.9:2380"}
 		case "newer":
 			s.Newer = []string{"cp1"}
 		case "damaged":
@@ -77,7 +79,8 @@ func TestJobs(t *testing.T) {
 		{words: "led data --rejoin", job: JobAdd},
 		{words: "led member foreign serving", refusal: ErrOwnData},
 		{words: "led member damaged", refusal: ErrOwnData},
-		{words: "led member removed", job: JobAdd},
+		{words: "led member removed --recover", refusal: ErrOwnData},
+		{words: "led member removed --rejoin", job: JobAdd},
 		{words: "led member", job: JobKeep},
 		{words: "led member serving --rejoin --replace=cp3", job: JobKeep},
 		{words: "led member elsewhere original --moved", refusal: ErrCopy},

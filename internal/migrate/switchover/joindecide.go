@@ -96,11 +96,27 @@ func (s situation) hasMajority() bool {
 	return s.isLed() || 2*len(s.members(s.isAbsent)) < len(s.members(isVoter))
 }
 
+// answering reports whether a majority of the voters is running.
+func (s situation) answering() bool {
+	running := s.members(func(m clusterspec.Member) bool {
+		runsHere := s.isOwn(m) && s.Running
+		return isVoter(m) && (s.isUp(m) || runsHere)
+	})
+	return 2*len(running) > len(s.members(isVoter))
+}
+
+// isChanging reports whether a leader is about to come or go, or another node is just joining.
+func (s situation) isChanging() bool {
+	joining := s.members(func(m clusterspec.Member) bool { return m.Learner && !s.isUp(m) && !s.isHere(m) })
+	return s.isLed() != s.answering() || len(joining) > 0
+}
+
 func (s situation) job() (Job, error) {
 	wasRemoved := s.isLed() && len(s.members(s.isOwn)) == 0
 	switch {
-	case s.Split:
-		return "", ErrTwoClusters.Errorf("the nodes that answer belong to different clusters: stop the wrong ones, and keep their data")
+	case s.Split != nil:
+		return "", ErrTwoClusters.Errorf("%s belong to different clusters: stop keelson on all nodes of the one to give up",
+			strings.Join(s.Split, " and "))
 	case s.Serving && !s.Foreign && s.Original == "" && !wasRemoved:
 		return JobKeep, nil
 	case s.Rejoin:
@@ -113,7 +129,10 @@ func (s situation) job() (Job, error) {
 	case s.Foreign, s.hasData && !s.isNode() && len(s.Up) > 0:
 		return "", ErrOwnData.Errorf("this machine has other data than the cluster of %s. %s. "+
 			"To keep this machine's data instead, stop keelson on those nodes", labels(s.members(s.isUp)), rejoinHint)
-	case wasRemoved:
+	case wasRemoved && s.isNode():
+		return "", ErrOwnData.Errorf("%s was removed from the cluster, which continues on %s. If that was a recovery, "+
+			"this machine's data may have writes that the cluster lacks. %s", label(s.Own), labels(s.members(s.isUp)), rejoinHint)
+	case s.isLed() && !s.isNode():
 		return JobAdd, nil
 	case s.isNode():
 		return s.jobOfMember()
@@ -164,7 +183,7 @@ func (s situation) checkLeader() error {
 	switch {
 	case s.isLed():
 		return nil
-	case len(s.Up) > 0:
+	case len(s.members(s.isUp)) > 0:
 		return s.errNoMajority()
 	case s.Failure != nil:
 		return ErrNoCluster.Errorf("no member of a cluster answers: %w\n%s", s.Failure, noClusterHint)
@@ -176,11 +195,11 @@ const noClusterHint = "Give the address of a running member. If all are lost, us
 
 func (s situation) errNoMajority() error {
 	down := s.members(func(m clusterspec.Member) bool { return !s.isUp(m) })
-	if len(down) == 0 {
+	if s.answering() {
 		return ErrNoMajority.Errorf("the cluster has no leader: try again, or see keelson status on %s", labels(s.members(s.isUp)))
 	}
 	return ErrNoMajority.Errorf("the cluster has no leader without %s. Start those nodes, or give their new addresses. "+
-		"If they are lost for good, run keelson join --recover on %s", labels(down), labels(s.members(s.isUp)))
+		"If they are lost for good, run keelson join --recover on %s only", labels(down), label(s.members(s.isUp)[0]))
 }
 
 // removals returns the members that the operator has named, if the job can succeed without them.

@@ -22,8 +22,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
-const forceSetting = "force-new-cluster"
-
 func (j *Join) add(text string, do func(context.Context) error) {
 	j.Steps = append(j.Steps, Step{text, do})
 }
@@ -69,7 +67,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		j.planSnapshotDir(settings)
 		return j.planAdd()
 	case JobForce:
-		j.planForce()
+		j.planForce(ctx)
 		return nil
 	case JobRestore:
 		if err := j.planRestore(ctx); err != nil {
@@ -124,7 +122,7 @@ func (j *Join) planAdd() error {
 			}
 			return restore.Empty(j.DataDir)
 		})
-		j.Notes = append(j.Notes, "The old data has all Secrets, so delete it once the cluster is healthy.")
+		j.Notes = append(j.Notes, "The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing.")
 	}
 	text := "enable keelson, and join " + labels(j.members(j.isUp)) + " at " + j.OwnURL
 	if former := j.members(j.isHere); len(former) > 0 {
@@ -153,41 +151,6 @@ func (j *Join) planSnapshotDir(settings [][2]string) {
 	if filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), snapshotFolder) && !exists(j.Root+dir) {
 		j.add("create "+dir, func(ctx context.Context) error { return j.makeDirectory(ctx, dir) })
 	}
-}
-
-func (j *Join) planForce() {
-	others := j.members(func(m clusterspec.Member) bool { return !j.isOwn(m) })
-	j.add("remove "+labels(others)+" from the cluster, raise the revision, and start keelson alone", func(ctx context.Context) error {
-		if err := remove(filepath.Join(j.DataDir, layout.ForceUsed)); err != nil {
-			return err
-		}
-		if err := j.generate([][2]string{{forceSetting, "true"}}); err != nil {
-			return err
-		}
-		if err := j.start(ctx); err != nil {
-			return err
-		}
-		return j.disarmForce()
-	})
-	j.Notes = append(j.Notes, "No answer came from "+labels(j.members(j.isAbsent))+". Writes that only those nodes have are lost.",
-		"If they are merely unreachable from here, they may still be serving, and this would split the cluster.")
-}
-
-func (j *Join) disarmForce() error { return generated.Remove(j.ConfigFile, forceSetting) }
-
-func (j *Join) planRestore(ctx context.Context) error {
-	command := func(mode string) []string {
-		return slices.Concat([]string{"keelson", "restore", mode, "--join=" + j.OwnURL}, j.RestoreArgs)
-	}
-	out, err := j.Exec(ctx, command("--dry-run")...)
-	if err != nil {
-		return fmt.Errorf("this machine has no data, and cannot restore a backup: %w\n"+
-			"Put the cluster's %s back, or name the backup with --from", err, filepath.Dir(j.ConfigFile))
-	}
-	backup, _, _ := strings.Cut(out, "\n\n")
-	j.add("restore this backup, and raise the revision:\n"+backup, func(ctx context.Context) error { return j.exec(ctx, command("--yes")) })
-	j.Notes = append(j.Notes, "Writes after that state are lost. If any node still has its data, run this command there instead.")
-	return nil
 }
 
 func (j *Join) start(ctx context.Context) error {

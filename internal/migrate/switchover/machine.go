@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -57,8 +58,11 @@ type Machine struct {
 	// CheckBackups returns ErrBackups if keelson's backup locations have another store than the one with this ID.
 	CheckBackups func(ctx context.Context, id string) error
 	// Node has the service's cluster settings, and Setting returns the value of any of its flags.
-	Node    driver.ClusterConfig
-	Setting func(name string) string
+	Node      driver.ClusterConfig
+	Setting   func(name string) string
+	HasS3Keys bool
+	// Catalog returns the service's backups, and the service as their writer.
+	Catalog func(ctx context.Context) (lineage.Catalog, lineage.Writer, error)
 	// OldState returns the revisions of the old datastore at path.
 	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }

@@ -2,6 +2,7 @@ package s3config
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/secretfile"
@@ -38,4 +39,9 @@ func ParseEnv(text string) map[string]string {
 		variables[name] = quoted.ReplaceAllString(value, "$1$2")
 	}
 	return variables
+}
+
+// HasKeys reports whether the variables have static credentials.
+func HasKeys(environ []string) bool {
+	return slices.ContainsFunc(environ, func(pair string) bool { return strings.HasPrefix(pair, "AWS_ACCESS_KEY_ID=") })
 }
