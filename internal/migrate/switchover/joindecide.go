@@ -105,10 +105,12 @@ func (s situation) answering() bool {
 	return 2*len(running) > len(s.members(isVoter))
 }
 
-// isChanging reports whether a leader is about to come or go, or another node is just joining.
+// isChanging reports whether a leader is about to come or go, or a node is just joining.
 func (s situation) isChanging() bool {
 	joining := s.members(func(m clusterspec.Member) bool { return m.Learner && !s.isUp(m) && !s.isHere(m) })
-	return s.isLed() != s.answering() || len(joining) > 0
+	joined := s.Serving && len(s.members(s.isOwn)) > 0
+	catchesUp := s.Running && s.isLed() && !joined
+	return s.isLed() != s.answering() || len(joining) > 0 || catchesUp
 }
 
 func (s situation) job() (Job, error) {
