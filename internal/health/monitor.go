@@ -30,10 +30,10 @@ type Monitor struct {
 	findings atomic.Pointer[[]finding]
 
 	// These belong to Run.
-	previous []Problem // of the last check
-	open     []Problem // logged as begun
-	verdict  string
-	beaten   time.Time
+	appeared, vanished []Problem // in the last check, and not confirmed yet
+	open               []Problem // logged as begun
+	verdict            string
+	beaten             time.Time
 }
 
 // NewMonitor returns a Monitor of the reports that judge returns.
@@ -95,37 +95,37 @@ func drain[T any](c chan T) {
 	}
 }
 
-// in ignores the text, which has times and sizes.
-func (p Problem) in(list []Problem) bool {
-	return slices.ContainsFunc(list, func(o Problem) bool { return o.Code == p.Code && o.Node == p.Node })
+// without returns the problems that have no counterpart in others. A text has times and sizes, so it only tells
+// apart problems with the same code and node.
+func without(problems, others []Problem) []Problem {
+	problems, others = slices.Clone(problems), slices.Clone(others)
+	for _, anyText := range []bool{false, true} {
+		problems = slices.DeleteFunc(problems, func(p Problem) bool {
+			i := slices.IndexFunc(others, func(o Problem) bool {
+				textFits := anyText || o.Text == p.Text
+				return o.Code == p.Code && o.Node == p.Node && textFits
+			})
+			if i >= 0 {
+				others = slices.Delete(others, i, i+1)
+			}
+			return i >= 0
+		})
+	}
+	return problems
 }
 
 // track logs the problems that have begun or ended, and reports whether no change awaits its confirmation.
 func (m *Monitor) track(found []Problem, log *logrus.Entry) (settled bool) {
-	var open []Problem
-	settled = true
-	for _, p := range found {
-		switch {
-		case p.in(m.open):
-			open = append(open, p)
-		case p.in(m.previous):
-			open = append(open, p)
-			log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text, "next": p.Next}).Error("a problem has begun")
-		default:
-			settled = false
-		}
+	added, gone := without(found, m.open), without(m.open, found)
+	m.appeared, m.vanished = without(added, m.appeared), without(gone, m.vanished)
+	for _, p := range without(added, m.appeared) {
+		log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text, "next": p.Next}).Error("a problem has begun")
 	}
-	for _, p := range m.open {
-		switch {
-		case p.in(found):
-		case p.in(m.previous):
-			open, settled = append(open, p), false
-		default:
-			log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text}).Info("a problem has ended")
-		}
+	for _, p := range without(gone, m.vanished) {
+		log.WithFields(logrus.Fields{"code": p.Code, "problem": p.Text}).Info("a problem has ended")
 	}
-	m.previous, m.open = found, open
-	return settled
+	m.open = append(without(found, m.appeared), m.vanished...)
+	return len(m.appeared)+len(m.vanished) == 0
 }
 
 func (m *Monitor) announce(r *Report) {

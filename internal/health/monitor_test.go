@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
-// TestMonitor has one letter for each check: . is healthy, w a warning, p a problem, and ? an unknown state.
+// TestMonitor has one letter for each check: . is healthy, w a warning, p a problem, 2 two of a kind, and ? unknown.
 func TestMonitor(t *testing.T) {
 	for checks, want := range map[string]string{
 		".....":    "10 beat, 10 All, 70 beat, 130 beat",
@@ -24,6 +25,7 @@ func TestMonitor(t *testing.T) {
 		"..p..":    "10 beat, 10 All, 80 beat",
 		".pppp...": "10 beat, 10 All, 50 begun, 50 1, 140 beat, 150 ended, 150 All",
 		"pp.pp":    "20 begun, 20 1, 50 beat",
+		"pp22pp":   "20 begun, 20 1, 60 begun, 60 2, 100 ended, 100 1",
 		"????":     "20 begun, 20 1",
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -40,6 +42,7 @@ func TestMonitor(t *testing.T) {
 				return map[byte]*Report{
 					'.': {Verdict: OK}, 'w': {Verdict: OK, Warnings: found},
 					'p': {Verdict: Unhealthy, Problems: found}, '?': {Verdict: Unknown, Problems: found},
+					'2': {Verdict: Unhealthy, Problems: append(found, Problem{Code: "code"})},
 				}[left[0]]
 			})
 			logger, hook := logrustest.NewNullLogger()
@@ -88,7 +91,7 @@ func TestMonitorSparesWitness(t *testing.T) {
 			time.Sleep(c.after)
 			usable.Set(c.usable)
 			state.Err = c.err
-			reported := Problem{Code: "witness"}.in(p.Judge(t.Context()).Problems)
+			reported := slices.ContainsFunc(p.Judge(t.Context()).Problems, func(p Problem) bool { return p.Code == "witness" })
 			if tests != c.tests || reported != (c.err != nil) {
 				t.Errorf("check %d: %d tests, and reported is %t", i, tests, reported)
 			}
