@@ -350,7 +350,8 @@ func (r *Report) judgeBackups() {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
 			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
 				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
-					`Restore one with keelson restore, or move them out of --snapshot-dir to keep the new data: see "New data beside backups" in docs/backup.md. `+
+					`Restore one with keelson restore, or move them out of --snapshot-dir to keep the new data: `+
+					`see "New data beside backups" in docs/backup.md. `+
 					n.discardsAll())
 			return
 		}
@@ -442,7 +443,8 @@ func (r *Report) addNotes() {
 		r.warn("unprotected", nil, "The data is in memory only, and is lost when the server stops.", "")
 	}
 	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
-		r.warn("two-voters", nil, "A cluster of two voting nodes stops when either fails.", "To change that, add a witness: see docs/two-nodes.md.")
+		r.warn("two-voters", nil, "A cluster of two voting nodes stops when either fails.",
+			"To change that, add a witness: see docs/two-nodes.md.")
 	}
 	with := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && *n.NamesWitness })
 	without := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && !*n.NamesWitness })

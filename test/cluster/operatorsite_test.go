@@ -148,7 +148,9 @@ type statusReport struct {
 // ask runs a command whose exit code does not matter.
 func (o *operated) ask(x *siteServer, line string) []byte {
 	cmd := exec.Command(harness.KeelsonBinary(o.t), append(strings.Fields(line), "--endpoints", x.endpoint)...)
-	cmd.Env = []string{"AWS_ENDPOINT_URL_S3=" + o.bucket.URL, "AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey}
+	cmd.Env = []string{
+		"AWS_ENDPOINT_URL_S3=" + o.bucket.URL, "AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
+	}
 	out, _ := cmd.Output()
 	return out
 }

@@ -94,10 +94,14 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 		}
 	}
 	var first *inventory.Inventory
-	for failures := 0; ctx.Err() == nil; {
+	failures := 0
+	for ctx.Err() == nil {
 		reopened := s.server.Now().Next
 		err := s.check(ctx, in)
 		checked()
+		if ctx.Err() != nil {
+			break
+		}
 		pause := time.Minute
 		if objstore.IsS3(in.String()) {
 			pause *= 15
@@ -121,8 +125,10 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 		case <-time.After(pause):
 		case <-reopened:
 		case <-ctx.Done():
-			s.lastLook(context.WithoutCancel(ctx), in, first)
 		}
+	}
+	if failures == 0 {
+		s.lastLook(context.WithoutCancel(ctx), in, first)
 	}
 }
 
@@ -133,7 +139,7 @@ const lastLookTimeout = 5 * time.Second
 func (s *Service) lastLook(ctx context.Context, in objstore.Store, first *inventory.Inventory) {
 	_, _ = within(ctx, lastLookTimeout, func(ctx context.Context) (any, error) { // a failure has the effect of a crash
 		s.answerCopies(ctx, in)
-		if in == s.snapshotStore {
+		if first != nil {
 			c, own := s.keeper.Catalog()
 			s.markDrills(ctx, c, own, first)
 		}

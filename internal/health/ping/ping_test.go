@@ -51,7 +51,7 @@ func TestCall(t *testing.T) {
 }
 
 func TestRefusedURLs(t *testing.T) {
-	for _, url := range []string{"host/secret", "ftp://host/secret", "https:///secret", "https://host/%secret", "https://host/secret # comment"} {
+	for _, url := range []string{"host/secret", "ftp://host/secret", "https:///secret", "https://host/%secret", "https://host/secret #"} {
 		if _, err := New(url); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v", url, err)
 		}
