@@ -52,8 +52,8 @@ func (r *Report) Judge() {
 	r.judgeClocks()
 	r.judgeSpace()
 	r.judgeProtection()
+	r.judgeOrigin() // first, because its advice can replace the data
 	r.judgePurges()
-	r.judgeOrigin()
 	r.judgeBackups()
 	r.judgeContinuous()
 	r.judgeExposure()

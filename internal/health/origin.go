@@ -143,9 +143,9 @@ func howToRestore(n notice.Notice) string {
 func atStake(n notice.Notice) string {
 	count := ""
 	if n.Changed != nil && n.Base != 0 { // earlier releases record neither
-		count = ": changes to " + plural(*n.Changed, "key") + " so far, and any deletions"
+		count = " (" + plural(*n.Changed, "changed key") + " so far, plus deletions)"
 	}
-	return " Going back discards the writes made here since" + count + ". To keep them, accept the current data; a restore also keeps a copy."
+	return " Going back discards the newer writes" + count + "; accepting the current data keeps them."
 }
 
 // discardsAll follows the advice to restore over data that began empty.

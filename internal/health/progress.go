@@ -81,7 +81,7 @@ func (r *Report) judgeProgress(n *Node) {
 			"Check that machine and its network. This clears a minute after the last slow write.")
 	}
 	if unable := n.Progress.Unable; len(unable) > 0 && n.Serving {
-		tasks := strings.Trim(fmt.Sprint(unable), "[]")
+		tasks := strings.ReplaceAll(strings.Trim(fmt.Sprint(unable), "[]"), " ", " and ")
 		r.add("standby", n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
 			`Fix the cause that "could not take over" names in its log. This clears within a minute.`)
 	}

@@ -24,7 +24,7 @@ type Purge struct {
 	Unsaved string             `json:"unsaved,omitempty"` // why a purge is not kept beside the data and all backups
 	Lost    string             `json:"lost,omitempty"`    // why a purge that the data lacks cannot be applied
 	Current Revived            `json:"current,omitzero"`  // the keys that have a purged value again
-	Past    Revived            `json:"past,omitzero"`     // those that have changed since, and have it in their history
+	Past    Revived            `json:"past,omitzero"`     // those that have changed since, and may still have it, or have it in their history
 }
 
 // Revived counts keys, and names the first ones.
@@ -150,15 +150,16 @@ func (r *Report) judgeRevived() {
 	}
 	if all.Lost != "" {
 		r.add("purge-lost", nil, "The data lacks a purge, so purged values may be back: "+all.Lost+".",
-			"Fix the cause and restart, or change the objects and purge them again.")
+			"Fix the cause and restart, or change the objects and repeat the same purge. To give up an unreadable record, delete it.")
 	}
 	if all.Current.Count > 0 {
 		r.add("purge-revived", nil, "Purged values are current again in "+all.Current.String()+".",
 			"Change or delete those objects, and then run: "+all.Current.command())
 	}
 	if all.Past.Count > 0 {
-		r.warn("purge-revived", nil, "Purged values were current again, and remain in the history of "+all.Past.String()+".",
-			"Run: "+all.Past.command())
+		r.add("purge-revived", nil, "Purged values have returned in "+all.Past.String()+". Those objects have changed since, "+
+			"but they or their history may still have the values.",
+			"Check that the values themselves were replaced, and then run: "+all.Past.command())
 	}
 }
 

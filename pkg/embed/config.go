@@ -293,9 +293,12 @@ func (c Config) resolve() (*settings, error) {
 	if s.Logger == nil {
 		s.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
+	if s.HeartbeatURL != "" {
+		s.pinger = ping.New(s.HeartbeatURL)
+	}
 	for _, step := range []func() error{
 		s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits,
-		s.validateData, s.resolveBackup, s.resolveHeartbeat, s.Tracing.validate,
+		s.validateData, s.resolveBackup, s.Tracing.validate,
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)

@@ -35,6 +35,7 @@ import (
 const (
 	firstPurgePause = 200 * time.Millisecond
 	lastPurgePause  = 5 * time.Minute
+	lastSavePause   = 15 * time.Second // while only the record is missing, which is cheap to repeat
 )
 
 // purger keeps the purges of a generation in force, and carries them out. purgeledger.go has the first of these two jobs.
@@ -109,6 +110,9 @@ func (p *purger) run(ctx context.Context) {
 			if hasPurges := len(p.backend.purges.known) > 0; hasPurges && ctx.Err() == nil && limit.Allow(err.Error(), time.Hour) {
 				p.backend.log.WithError(err).Warn("a purge is not complete yet; trying again")
 			}
+			if p.state.Unsaved != "" && p.state.Error == "" {
+				pause = min(pause, lastSavePause)
+			}
 			retry, pause = time.After(pause), min(2*pause, lastPurgePause)
 		} else {
 			pause = firstPurgePause
@@ -122,8 +126,21 @@ func (p *purger) run(ctx context.Context) {
 		case <-p.backend.set.backups.Listed():
 		case <-retry:
 		case <-ctx.Done():
+			p.saveAtStop(context.WithoutCancel(ctx))
 			return
 		}
+	}
+}
+
+// saveAtStop is the last chance for a server whose data does not outlive it.
+func (p *purger) saveAtStop(ctx context.Context) {
+	if p.state.Unsaved == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	defer cancel()
+	if err := p.backend.set.backups.KeepPurges(ctx, p.name, p.backend.purges.known); err != nil {
+		p.backend.log.WithError(err).Warn("the backups lack the record of a purge")
 	}
 }
 
@@ -171,10 +188,12 @@ func (p *purger) findRevived(ctx context.Context, purges purge.List) error {
 		isRevived := func(v pack.Version) bool {
 			return v.Thinned == 0 && !v.Is(pack.Deleted) && purges.Revived(key, v.Revision)
 		}
-		if isRevived(versions[len(versions)-1]) {
+		last := versions[len(versions)-1]
+		mayKeep := !last.Is(pack.Deleted) && purges.Revived(key, purge.AnyVersion)
+		if isRevived(last) {
 			current.Add(key)
 			watched[key] = true
-		} else if slices.ContainsFunc(versions, isRevived) {
+		} else if mayKeep || slices.ContainsFunc(versions, isRevived) {
 			former.Add(key)
 		}
 	})

@@ -32,6 +32,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -53,9 +54,8 @@ const (
 	// near: the servers of tests have ended by then.
 	reserveAfter = time.Minute
 
-	pollInterval = time.Second
 	// nearBytes is the distance to the floor below which the free space is checked with
-	// each batch of writes: no disk can store more within pollInterval.
+	// each batch of writes: no disk can store more within the second between two polls.
 	nearBytes = 2 << 30
 )
 
@@ -231,12 +231,10 @@ var errReserveEmpty = errors.New("the disk reserve is used up")
 // Run looks at the space until ctx ends. While the disk is full it calls reclaim,
 // which gives back what the data does not need.
 func (w *Watch) Run(ctx context.Context, reclaim func(context.Context)) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for {
 		w.maintain(ctx, reclaim)
 		select {
-		case <-tick.C:
+		case <-time.After(jobs.UntilTick()):
 		case <-ctx.Done():
 			return
 		}

@@ -232,7 +232,7 @@ func (o *operated) rollBack() {
 	o.awaitBackups()
 	var advice string
 	o.await("the advice counts the write", func() error {
-		if advice = o.expectAlarm("rollback", o.servers...); !strings.Contains(advice, "changes to 1 key so far") {
+		if advice = o.expectAlarm("rollback", o.servers...); !strings.Contains(advice, "(1 changed key so far") {
 			return errors.New(advice)
 		}
 		return nil

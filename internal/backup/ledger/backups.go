@@ -89,8 +89,8 @@ type Reader struct {
 }
 
 // Read returns the purges of some objects. It fails only for a purge that none of its objects yields, and that
-// is later than since. Earlier ones were replaced, or the operator has purged again.
-func (r *Reader) Read(ctx context.Context, in objstore.Store, objects []Object, since time.Time) (found purge.List, failed error) {
+// none of have supersedes.
+func (r *Reader) Read(ctx context.Context, in objstore.Store, objects []Object, have purge.List) (found purge.List, failed error) {
 	if r.read == nil {
 		r.read, r.failed = make(map[string]purge.Purge), make(map[Object]error)
 	}
@@ -109,10 +109,11 @@ func (r *Reader) Read(ctx context.Context, in objstore.Store, objects []Object, 
 		r.failed[o] = err
 	}
 	for _, o := range objects {
+		superseded := func(p purge.Purge) bool { return p.Supersedes(o.ID, o.Requested()) }
 		p, known := r.read[o.ID]
 		if known {
 			found = append(found, p)
-		} else if err := r.failed[o]; err != nil && o.Requested().After(since) {
+		} else if err := r.failed[o]; err != nil && !slices.ContainsFunc(have, superseded) {
 			failed = ErrUnreadable.Errorf("%s/%s, from %s: %w", in, o.Name(), o.Requested().UTC().Format(time.RFC3339), err)
 		}
 	}
@@ -153,5 +154,5 @@ func (r *Reader) Find(ctx context.Context, in objstore.Store, series string, w l
 		restored := lineage.Record{Parent: series, Writer: w, Since: o.Requested()} // after the purge, whatever the clock says
 		return !records.Inherits(restored, o.Series, o.Requested())
 	})
-	return r.Read(ctx, in, objects, time.Time{})
+	return r.Read(ctx, in, objects, nil)
 }

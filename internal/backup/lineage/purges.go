@@ -38,6 +38,29 @@ func (r Record) MayContinue(series string) bool {
 	return r.Replaces == series && r.Parent == "" && r.Began != Reset
 }
 
+// MayContinue extends Record.MayContinue to the Sources of a restored snapshot, for a purge from before the restore.
+func (c Catalog) MayContinue(r Record, series string, purged time.Time) bool {
+	orphan := r.Began == Restored && r.Parent == "" && purged.Before(r.Since)
+	return r.MayContinue(series) || orphan && slices.Contains(c.Sources(r.Writer, r.Series), series)
+}
+
+// Sources returns the series that a snapshot of unknown origin probably comes from, if w restores it as the series
+// restored: those that w has had, or on a new machine the only store in its locations.
+func (c Catalog) Sources(w Writer, restored string) (all []string) {
+	found := c.filter(func(r Record) bool { return r.Series != restored && w.Is(r.Writer) })
+	if len(found) == 0 {
+		found = c.Stores().filter(func(r Record) bool { return r.Series != restored && !c.RanBesideOriginal(r) })
+		if len(found) > 1 {
+			return nil
+		}
+	}
+	for _, r := range found {
+		all = append(all, r.Series)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
 // Names returns the last listing of a location.
 func (k *Keeper) Names(in objstore.Store) []string {
 	k.mu.Lock()

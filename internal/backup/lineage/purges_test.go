@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -31,6 +32,24 @@ func TestInherits(t *testing.T) {
 	} {
 		if rs.Inherits(rs.Of(c.data), c.purged, time.Unix(c.at, 0)) != c.want {
 			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func TestSources(t *testing.T) {
+	for name, c := range map[string]struct {
+		story  *story
+		writer Writer
+		want   int
+	}{
+		"after a reset":               {afterA().runs(siteA, resetData, 0), siteA, 2},
+		"beside another site":         {afterA().runs(siteB, dataB, 1), siteA, 1},
+		"a new machine":               {afterA(), siteC, 1},
+		"a new machine after a drill": {afterA().runs(siteB, restoredA, 1).saves(dataA, 1), siteC, 1},
+		"a new machine among sites":   {afterA().runs(siteB, dataB, 1), siteC, 0},
+	} {
+		if got := c.story.catalog().Sources(c.writer, ""); len(got) != c.want || slices.Contains(got, dataA) != (c.want > 0) {
+			t.Errorf("%s: %v", name, got)
 		}
 	}
 }

@@ -21,14 +21,23 @@ import (
 
 // FindPurges reads the purges beside the server's backups, and in further locations. It precedes LostPurges and Run.
 func (j *Job) FindPurges(ctx context.Context, from Source, keys agekey.Keys, further ...objstore.Store) (failed error) {
-	series := cmp.Or(from.Origin.Series, j.Known.Own(j.Writer).Series) // a snapshot that was saved by hand continues the store
-	if series == "" || from.IsBlank() {
+	if from.IsBlank() {
 		return nil
 	}
+	sources := []string{from.Origin.Series}
+	if !from.Origin.Exists() {
+		sources = j.Known.Sources(j.Writer, "")
+	}
+	certain := cmp.Or(from.Origin.Series, j.Known.Own(j.Writer).Series) // a snapshot that was saved by hand continues the store
 	reader := ledger.Reader{Keys: keys}
 	for _, in := range slices.Concat(j.Locations, further) {
-		found, err := reader.Find(ctx, in, series, j.Writer)
-		j.backedUp, failed = append(j.backedUp, found...), cmp.Or(failed, err)
+		for _, series := range sources {
+			found, err := reader.Find(ctx, in, series, j.Writer)
+			if series != certain { // a later snapshot of that series would have the purge
+				found = slices.DeleteFunc(found, func(p purge.Purge) bool { return p.Revision < from.State().Revision })
+			}
+			j.backedUp, failed = append(j.backedUp, found...), cmp.Or(failed, err)
+		}
 	}
 	return failed
 }

@@ -51,10 +51,10 @@ func (s *Service) FindPurges(ctx context.Context, data string, have purge.List, 
 		}
 		c, own := s.keeper.Catalog()
 		objects = slices.DeleteFunc(objects, func(o ledger.Object) bool {
-			presumed := own.MayContinue(o.Series) && predates(o.Requested())
+			presumed := c.MayContinue(own, o.Series, o.Requested()) && predates(o.Requested())
 			return !presumed && !c.Inherits(own, o.Series, o.Requested())
 		})
-		found, err := s.purges.reader.Read(ctx, in, objects, have.LastRequested().Time)
+		found, err := s.purges.reader.Read(ctx, in, objects, have)
 		lost, failed = append(lost, found...), errors.Join(failed, err)
 	}
 	return lost.Without(have), failed

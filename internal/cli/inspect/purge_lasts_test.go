@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -71,6 +72,7 @@ func TestPurgeMasksBackups(t *testing.T) {
 	if last := written(); len(first) != 2 || !slices.Equal(first, last) {
 		t.Errorf("the two records were written at %v, and then at %v", first, last)
 	}
+	prints(t, clitest.ExitOK, "get secret/db -n shop --from="+snapshotOf(t, backups, 3), "were purged later")
 	check(" -n shop --from=" + backups)
 	check(" -n shop --from=" + w.Dir + "/data --from=" + backups)
 }
@@ -106,6 +108,7 @@ func TestPurgeBesideBackups(t *testing.T) {
 
 	testaid.Must(t, os.Rename(image, data))
 	start()
+	prints(t, clitest.ExitOK, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "lacks a purge", "--backup-identity-file")
 	w.Stop(syscall.SIGTERM)
 	start(private)
@@ -116,7 +119,7 @@ func TestPurgeBesideBackups(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
 
 	lose()
-	prints(t, clitest.ExitOK, "snapshot restore "+snapshotOf(t, backups, 2)+" --data-dir="+data+" "+private, "a purge of "+secretKey)
+	prints(t, clitest.ExitOK, "snapshot restore "+snapshotOf(t, backups, 2)+" --data-dir="+data+" "+private, "a purge of ", secretKey)
 	w.Restart(t)
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
 }
@@ -219,5 +222,68 @@ func TestPurgeAndUnknownOrigin(t *testing.T) {
 	}
 	if all, err := s.Client.Get(t.Context(), purge.Prefix, clientv3.WithPrefix()); err != nil || all.Count != 1 {
 		t.Errorf("the records after a reset: %v, %v", all, err)
+	}
+}
+
+// TestPurgeFindsSnapshot brings a purged value back where no lineage leads to the purge. A write that keeps the
+// value does not clear the problem, even without a history.
+func TestPurgeFindsSnapshot(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, c := range map[string]struct{ commands, machine string }{
+		"after a reset":   {"reset --yes SETTINGS; restore --yes SAVED SETTINGS", "a"},
+		"a new machine":   {"restore --yes SAVED SETTINGS", "b"},
+		"as with etcdutl": {"snapshot restore SAVED --data-dir=DATA", "b"},
+		"an import":       {"import --from=SCHEDULED --to=DATA", "b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			backups, saved := t.TempDir(), t.TempDir()+"/saved.db"
+			flags := []string{"--snapshot-schedule=@every 1s", "--snapshot-retention=1000", "--snapshot-dir=" + backups, "--machine-name=a"}
+			w, s := withHistory(t, flags...)
+			data, command := w.Dir+"/data", "purge secret/db --yes -n shop --from="+w.Endpoint
+			putSecret(s, "shop/db", leaked)
+			scheduled := snapshotOf(t, backups, 2)
+			testaid.Must(t, os.Link(scheduled, saved))
+			putSecret(s, "shop/db", "bmV3")
+			prints(t, clitest.ExitOK, command)
+			w.Stop(syscall.SIGTERM)
+			testaid.Must(t, os.RemoveAll(data))
+
+			flags[0], flags[3] = "--snapshot-schedule=@yearly", "--machine-name="+c.machine
+			words := strings.NewReplacer("SETTINGS", strings.Join(flags, " ")+" --data-dir="+data,
+				"DATA", data, "SAVED", saved, "SCHEDULED", scheduled)
+			for line := range strings.SplitSeq(c.commands, "; ") {
+				prints(t, clitest.ExitOK, words.Replace(line))
+			}
+			w.Restart(t, flags...)
+			clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
+			if c.machine == "b" {
+				putSecret(s, "shop/db", leaked)
+				s.CompactAll()
+				w.Restart(t, append(flags, "--history-retention=0")...)
+				clitest.Settles(t, clitest.ExitFailed, w.Status, "have returned in "+secretKey)
+			}
+			prints(t, clitest.ExitOK, command+" --keep-current")
+			clitest.Settles(t, clitest.ExitOK, w.Status)
+		})
+	}
+}
+
+// TestPurgeIsSavedAtStop: the location comes back just before the stop.
+func TestPurgeIsSavedAtStop(t *testing.T) {
+	t.Parallel()
+	backups := t.TempDir() + "/backups"
+	testaid.Must(t, os.WriteFile(backups, nil, 0o600))
+	w, s := withHistory(t, "--snapshot-schedule=@yearly", "--snapshot-dir="+backups)
+	putSecret(s, "shop/db", leaked)
+	prints(t, clitest.ExitOK, "purge secret/db --yes -n shop --from="+w.Endpoint, "cannot save the record")
+	w.Signal(syscall.SIGSTOP)
+	testaid.Must(t, os.Remove(backups))
+	testaid.Must(t, os.Mkdir(backups, 0o700))
+	w.Signal(syscall.SIGTERM)
+	w.Stop(syscall.SIGCONT)
+	if records, _ := filepath.Glob(backups + "/.*.purge-*"); len(records) != 1 {
+		t.Errorf("the records are %v", records)
 	}
 }

@@ -45,6 +45,7 @@ type purger struct {
 	flags          *source.Flags
 	dryRun, yes    bool
 	ignoreNotFound bool
+	keepCurrent    bool
 }
 
 func newPurge(environ []string) *cobra.Command {
@@ -64,6 +65,7 @@ func newPurge(environ []string) *cobra.Command {
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "print the plan, and change nothing")
 	cmd.Flags().BoolVarP(&p.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&p.ignoreNotFound, "ignore-not-found", false, "also purge objects of which the store shows no version")
+	cmd.Flags().BoolVar(&p.keepCurrent, "keep-current", false, "accept a purged value that a restore has made current again")
 	p.flags = source.AddServerFlags(cmd, environ)
 	cmd.RunE = cli.Retrying(p.run)
 	return cmd
@@ -88,6 +90,9 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 			"If the name is right, add --ignore-not-found to erase its remains in files and copies",
 			escape(strings.Join(plan.Unknown, ", ")), source.NamespaceHint(p.cmd, what))
 	}
+	if err := p.refuseRevived(ctx, all, plan); err != nil {
+		return err
+	}
 	prober := &probe.Prober{Config: p.flags.Access.ClientConfig(false), Timeout: 20 * time.Second}
 	prober.Config.Endpoints = session.Endpoints()
 	report, err := prober.Report(ctx)
@@ -110,6 +115,26 @@ func (p *purger) run(ctx context.Context, _ *cobra.Command, args []string) (err 
 	}
 	cli.Printf(p.cmd, "The purge is recorded at revision %d.", revision)
 	return p.await(ctx, prober.Report, revision)
+}
+
+// refuseRevived keeps a purge from clearing the alarm about a value that it would leave in place.
+func (p *purger) refuseRevived(ctx context.Context, all *source.Reader, plan *query.PurgePlan) error {
+	if p.keepCurrent {
+		return nil
+	}
+	purges, _ := all.Purges(ctx) // a purge needs no read permission, and must work in an emergency
+	var revived []string
+	for title, o := range plan.Objects {
+		if o.Exists && purges.Revived(o.Key, o.Revision) {
+			revived = append(revived, title)
+		}
+	}
+	if len(revived) == 0 {
+		return nil
+	}
+	slices.Sort(revived)
+	return fmt.Errorf("nothing was changed: the current version of %s is a purged value that has returned, and it would stay\n"+
+		"Change or delete the object first. If that value is harmless, add --keep-current", strings.Join(revived, ", "))
 }
 
 func recordPurge(ctx context.Context, session *source.Session, ranges []past.Range) (revision int64, err error) {

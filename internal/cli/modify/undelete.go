@@ -142,6 +142,7 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 		}
 	}
 	byType := func(t query.Target) bool { return !t.Single() } // backups would add objects that were deleted long ago
+	all.WarnOfRevived(ctx)
 	plan, err := undelete.New(ctx, all.Store, r)
 	if errors.Is(err, undelete.ErrNotFound) && !slices.ContainsFunc(r.Targets, byType) && all.AddBackups(ctx, r.Targets.Single() && r.Revision == 0) {
 		return planUndelete(ctx, cmd, flags, r, api)

@@ -193,6 +193,7 @@ func (u *undoer) read(ctx context.Context, args []string) (plan *undo.Plan, err 
 		r.Revision, r.Time, err = all.ExactRevision(ctx)
 	}
 	if err == nil {
+		all.WarnOfRevived(ctx)
 		plan, err = undo.New(ctx, all.Store, *r)
 	}
 	if errors.Is(err, query.ErrArgument) {

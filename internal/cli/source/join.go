@@ -21,6 +21,9 @@ func (o *Flags) openSources(ctx context.Context, from []part, history bool) (all
 			}
 		}
 		all, err = o.openPart(ctx, newest, false)
+		if err == nil {
+			all.warnOfLaterPurges(ctx, newest)
+		}
 	} else {
 		all, err = o.join(ctx, from)
 	}

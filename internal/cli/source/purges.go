@@ -2,6 +2,8 @@ package source
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/ledger"
@@ -54,14 +56,7 @@ func (m *purgeMask) add(purges purge.List, err error) {
 // apply notes the purges of a part that has just been opened, and returns its masked reader.
 func (m *purgeMask) apply(ctx context.Context, f part, r past.Reader) past.Reader {
 	if f.Kind == cli.KindServer {
-		var keys pack.Ranges
-		for _, readable := range m.all.session.Readable {
-			keys = append(keys, pack.Range(readable))
-		}
-		if keys == nil {
-			keys = pack.Everything
-		}
-		purges, err := ledger.List(ctx, m.all.session.ActiveConnection(), keys)
+		purges, err := m.all.Purges(ctx)
 		m.add(purges, err)
 		m.complete = err == nil
 		return r
@@ -71,6 +66,47 @@ func (m *purgeMask) apply(ctx context.Context, f part, r past.Reader) past.Reade
 		m.add(state.InForce, err)
 	}
 	return maskedPart{Reader: r, mask: m, taken: f.taken}
+}
+
+// Purges returns the server's purges of the keys that the user may read. Other sources have none.
+func (o *Reader) Purges(ctx context.Context) (purge.List, error) {
+	if o.session == nil {
+		return nil, nil
+	}
+	var keys pack.Ranges
+	for _, readable := range o.session.Readable {
+		keys = append(keys, pack.Range(readable))
+	}
+	if keys == nil {
+		keys = pack.Everything
+	}
+	return ledger.List(ctx, o.session.ActiveConnection(), keys)
+}
+
+// WarnOfRevived is for commands that write past versions back.
+func (o *Reader) WarnOfRevived(ctx context.Context) {
+	purges, _ := o.Purges(ctx) // status reports them too
+	for _, keys := range purges.RevivedRanges() {
+		s := past.In(past.Range(keys))
+		s.Pick = past.PickIndex
+		_ = o.Versions(ctx, s, func(v *past.Version) error { // the command reports a history that it cannot read
+			if !v.Deleted && v.Thinned == 0 && purges.Revived(string(v.Key), v.Revision) {
+				o.notice(fmt.Sprintf("revision %d of %s is a purged value that has returned: do not bring it back",
+					v.Revision, escape(string(v.Key))))
+			}
+			return nil
+		})
+	}
+}
+
+// warnOfLaterPurges is for a backup that is read alone, and so is not masked.
+func (o *Reader) warnOfLaterPurges(ctx context.Context, f part) {
+	later := slices.DeleteFunc(newPurgeMask(ctx, o, []part{f}).purges, func(p purge.Purge) bool {
+		return f.timeline == nil && p.Time.Before(f.taken)
+	})
+	if keys := later.Ranges(); len(keys) > 0 {
+		o.notice("this backup can show values that were purged later, as in " + escape(keys[0].From))
+	}
 }
 
 type maskedPart struct {

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -42,15 +43,16 @@ func warnIfHistoryLost(cmd *cobra.Command, result restore.Result) {
 	}
 }
 
-// findPurges tells the job of the purges beside the backups, and warns of all that the source lacks.
-func findPurges(ctx context.Context, cmd *cobra.Command, job *restore.Job, from restore.Source) {
+// findPurges tells the job of the purges beside the backups, and warns of all that the source lacks. It returns those.
+func findPurges(ctx context.Context, cmd *cobra.Command, job *restore.Job, from restore.Source) purge.List {
 	keys, _ := cli.Keys(cmd) // FindPurges reports a key that it lacks
 	if err := job.FindPurges(ctx, from, keys, cli.LocationOfBackup(ctx, from.Address)...); err != nil {
 		cli.Warnf(cmd, "purged values can return, because the record of a purge cannot be read: %v", err)
 	}
-	ranges := job.LostPurges(ctx, from).Ranges()
+	lost := job.LostPurges(ctx, from)
+	ranges := lost.Ranges()
 	if len(ranges) == 0 {
-		return
+		return nil
 	}
 	const maxNamed = 10
 	var names []string
@@ -62,6 +64,7 @@ func findPurges(ctx context.Context, cmd *cobra.Command, job *restore.Job, from 
 	}
 	cli.Warnf(cmd, "the backup is from before a purge of %s, so purged values can become current again: "+
 		"after the restore, change those objects and purge them again", strings.Join(names, ", "))
+	return lost
 }
 
 func hasHistory(ctx context.Context, at cli.Location) bool {

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/backup/ledger"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -111,9 +113,27 @@ func newImport(environ []string) *cobra.Command {
 		for _, a := range sink.Dropped() {
 			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}
-		return nil
+		return importPurges(ctx, cmd, restore.FromFile(src, from.Address, lineage.Catalog{}), to)
 	})
 	return cmd
+}
+
+// importPurges leaves the purges beside a scheduled snapshot for the next server to apply.
+func importPurges(ctx context.Context, cmd *cobra.Command, from restore.Source, to cli.Location) error {
+	if !from.Origin.Exists() {
+		return nil
+	}
+	lost := findPurges(ctx, cmd, new(restore.Job), from)
+	if len(lost) == 0 {
+		return nil
+	}
+	local := ledger.Local{Dir: to.Directory(), Blobs: to.Data.History()}
+	state, err := local.Load(ctx)
+	if err != nil {
+		return err
+	}
+	state.Lost = append(state.Lost, lost...)
+	return local.Save(ctx, state)
 }
 
 // importDestination returns the location that import writes to. A directory that does not exist yet

@@ -135,7 +135,13 @@ func (p *Purge) Encode() (key, value []byte) {
 
 // ID identifies a purge across renewals.
 func (p *Purge) ID() string {
-	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(p.Key(), p.Time.UnixNano())))
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(p.Key(), p.Time.UnixMilli())))
+}
+
+// Supersedes reports whether p has the keys of the purge with this ID and time, and is no older.
+func (p *Purge) Supersedes(id string, requested time.Time) bool {
+	earlier := Purge{Ranges: p.Ranges, Time: requested}
+	return earlier.ID() == id && !p.Time.Before(requested)
 }
 
 // Key returns the key that holds p.

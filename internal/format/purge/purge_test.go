@@ -94,6 +94,8 @@ func TestRenew(t *testing.T) {
 		"the original is unchanged":            List{original}.Covers("c", 4),
 		"past versions are purged":             l.Covers("c", 2),
 		"the current version stays":            !l.Covers("c", 4),
+		"its key stays marked":                 l.Revived("c", AnyVersion) && !l.Revived("b", AnyVersion),
+		"only the same keys supersede it":      p.Supersedes(p.ID(), p.Time) && !(&Purge{Time: p.Time}).Supersedes(p.ID(), p.Time),
 		"backups hide it":                      l.Hides("c", 4),
 		"a later purge settles it":             !append(l, at(8, 20)).Revived("c", 4),
 		"an earlier purge does not":            append(l, at(2, 2)).Revived("c", 4),

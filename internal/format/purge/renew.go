@@ -23,19 +23,26 @@ func (p *Purge) Limit(revision int64) {
 func (p *Purge) Renew(current map[string]int64, purged func(key string, revision int64) bool) (revived []string) {
 	p.spared, p.revived = maps.Clone(p.spared), maps.Clone(p.revived)
 	for key, revision := range current {
-		if !p.Ranges.Has(key) || p.spared.has(key, revision) {
+		if !p.Ranges.Has(key) {
 			continue
 		}
-		isPurged := purged(key, revision) && !strings.HasPrefix(key, Prefix)
+		isPurged := !p.spared.has(key, revision) && purged(key, revision) && !strings.HasPrefix(key, Prefix)
 		if isPurged {
 			p.revived, revived = p.revived.with(key, revision), append(revived, key)
 		}
 		if isPurged || revision <= p.Revision {
 			p.Spare(key, revision)
 		}
+		delete(p.revived, fingerprint(key, AnyVersion))
+		if p.revived.has(key, revision) {
+			p.revived = p.revived.with(key, AnyVersion)
+		}
 	}
 	return revived
 }
+
+// AnyVersion makes Revived ask about a key. A later version may keep the value, as when a controller adds a label.
+const AnyVersion = 0
 
 // Revived reports whether a version has brought a purged value back, and its key has not been purged since.
 func (l List) Revived(key string, revision int64) bool {

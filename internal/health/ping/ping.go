@@ -10,8 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
-	"strings"
+	"regexp"
 	"sync/atomic"
 	"time"
 
@@ -36,20 +35,21 @@ type Pinger struct {
 	failure atomic.Value // a string; see Failure
 }
 
-// New checks the URL, and does not call it.
-func New(address string) (*Pinger, error) {
-	address = secretfile.Trim(address)
-	u, err := url.Parse(address)
-	web := err == nil && (u.Scheme == "http" || u.Scheme == "https")
-	if !web || u.Hostname() == "" || strings.Contains(address, " ") {
-		return nil, errors.New("use one http:// or https:// URL, without spaces")
+// pasted matches a URL with the quotes and the comment that some readers of environment files leave on it.
+var pasted = regexp.MustCompile(`^['"]?((?i:https?)://[^\s'"/][^\s'"]*)['"]?(\s+#.*)?$`)
+
+// New returns a Pinger. An invalid URL only fails its calls, because monitoring must not keep a server from starting.
+func New(address string) *Pinger {
+	valid := ""
+	if m := pasted.FindStringSubmatch(secretfile.Trim(address)); m != nil {
+		valid = m[1]
 	}
 	dialer := &lookup.Dialer{Timeout: timeout, KeepAlive: -1} // probes would cost more traffic than the calls
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, TLSHandshakeTimeout: timeout, DisableCompression: true,
 		TLSClientConfig: &tls.Config{ClientSessionCache: tls.NewLRUClientSessionCache(2)},
 	}
-	return &Pinger{url: address, client: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: checkRedirect}}, nil
+	return &Pinger{url: valid, client: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: checkRedirect}}
 }
 
 func checkRedirect(next *http.Request, earlier []*http.Request) error {
@@ -94,8 +94,8 @@ func (p *Pinger) Run(ctx context.Context, due <-chan struct{}, log *logrus.Entry
 // call returns the cause of a failure, or "".
 func (p *Pinger) call(ctx context.Context) string {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.url, http.NoBody)
-	if err != nil {
-		return describe(err)
+	if err != nil || p.url == "" {
+		return "it is not a valid http:// or https:// URL"
 	}
 	req.Header.Set("User-Agent", "keelson")
 	resp, err := p.client.Do(req)

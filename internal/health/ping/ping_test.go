@@ -6,8 +6,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestCall(t *testing.T) {
@@ -32,28 +30,22 @@ func TestCall(t *testing.T) {
 	untrusted := httptest.NewTLSServer(nil)
 	defer untrusted.Close()
 	for url, want := range map[string]string{
-		service.URL + "/secret\r\n":      "",
-		service.URL + kuma:               "",
-		service.URL + "/secret-moved":    "",
-		service.URL + "/secret-mistyped": "does not know",
-		service.URL + "/secret-paused":   "404",
-		service.URL + "/secret-loop":     "302",
-		service.URL + "/secret-garbled":  "no valid answer",
-		untrusted.URL + "/secret":        "certificate",
+		service.URL + "/secret\r\n":        "",
+		service.URL + kuma:                 "",
+		service.URL + "/secret-moved":      "",
+		service.URL + "/secret-mistyped":   "does not know",
+		service.URL + "/secret-paused":     "404",
+		service.URL + "/secret-loop":       "302",
+		service.URL + "/secret-garbled":    "no valid answer",
+		"'" + service.URL + "/secret' # a": "",
+		service.URL + "/%secret":           "not a valid",
+		"host/secret":                      "not a valid",
+		"https:///secret":                  "not a valid",
+		untrusted.URL + "/secret":          "certificate",
 	} {
-		p, err := New(url)
-		testaid.Must(t, err)
-		got := p.call(t.Context())
+		got := New(url).call(t.Context())
 		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
 			t.Errorf("%s: %q, want %q", url, got, want)
-		}
-	}
-}
-
-func TestRefusedURLs(t *testing.T) {
-	for _, url := range []string{"host/secret", "ftp://host/secret", "https:///secret", "https://host/%secret", "https://host/secret #"} {
-		if _, err := New(url); err == nil || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", url, err)
 		}
 	}
 }

@@ -17,8 +17,10 @@ type PurgePlan struct {
 
 // PurgedObject is an object in a PurgePlan.
 type PurgedObject struct {
-	Past   int // the versions that lose their values
-	Exists bool
+	Past     int // the versions that lose their values
+	Exists   bool
+	Key      string
+	Revision int64 // of its last version
 }
 
 // PlanPurge counts the past versions of the targets.
@@ -62,7 +64,7 @@ func (o *Store) countPast(ctx context.Context, t Target) (map[string]PurgedObjec
 		if hadValue[key] {
 			object.Past++
 		}
-		object.Exists = !v.Deleted
+		object.Exists, object.Key, object.Revision = !v.Deleted, key, v.Revision
 		found[key], hadValue[key] = object, !v.Deleted && v.Thinned == 0
 		return nil
 	})
