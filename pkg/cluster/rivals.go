@@ -31,7 +31,8 @@ const (
 	// Headers of Raft's streams. A cluster has an origin once it has committed something.
 	headerCluster, headerOrigin = "keelson-cluster", "keelson-origin"
 
-	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
+	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, ` +
+		`move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
 )
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -133,7 +134,9 @@ func (n *Node) giveWay(what string) error {
 }
 
 func (n *Node) errClaimed(what string) error {
-	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued or restored it and an old node has started again. Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
+	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued or restored it and an old node has started again. "+
+		"Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, "+
+		"stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
 		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, layout.Claimed), wayBack)
 }
 

@@ -105,7 +105,10 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	notify(log, daemon.SdNotifyStopping)
 	switch err := server.Close(); {
 	case errors.Is(err, datastore.ErrRemoved):
-		return fail(log, err, "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, but keep the directory until you know that the cluster is healthy and has all the data. To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it")
+		return fail(log, err, "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, "+
+			"but keep the directory until you know that the cluster is healthy and has all the data. "+
+			"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; "+
+			"or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it")
 	case err != nil:
 		return fail(log, err, "keelson had to stop")
 	}

@@ -16,7 +16,8 @@ import (
 func situationOf(words string) (s situation) {
 	var all []clusterspec.Member
 	for id := range uint64(3) {
-		all = append(all, clusterspec.Member{ID: id + 1, Name: fmt.Sprint("cp", id+1), PeerURLs: []string{fmt.Sprintf("https://10.0.0.%d:2380", id+1)}})
+		url := fmt.Sprintf("https://10.0.0.%d:2380", id+1)
+		all = append(all, clusterspec.Member{ID: id + 1, Name: fmt.Sprint("cp", id+1), PeerURLs: []string{url}})
 	}
 	s.OwnURL = all[2].PeerURLs[0]
 	flags := map[string]*bool{

@@ -122,7 +122,8 @@ func (j *Join) planAdd() error {
 			}
 			return restore.Empty(j.DataDir)
 		})
-		j.Notes = append(j.Notes, "The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing.")
+		j.Notes = append(j.Notes,
+			"The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing.")
 	}
 	text := "enable keelson, and join " + labels(j.members(j.isUp)) + " at " + j.OwnURL
 	if former := j.members(j.isHere); len(former) > 0 {

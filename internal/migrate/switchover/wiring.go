@@ -68,7 +68,8 @@ func ReadWiring(root fs.FS) string {
 
 // k3sNamesKeelson reports whether k3s has the endpoint in any of its files.
 func k3sNamesKeelson(root fs.FS) bool {
-	for _, pattern := range []string{k3sConfig, k3sConfig + ".d/*", k3sUnit + "*", k3sUnit + ".d/*", "/etc/default/k3s", "/etc/sysconfig/k3s"} {
+	patterns := []string{k3sConfig, k3sConfig + ".d/*", k3sUnit + "*", k3sUnit + ".d/*", "/etc/default/k3s", "/etc/sysconfig/k3s"}
+	for _, pattern := range patterns {
 		files, _ := fs.Glob(root, pattern[1:]) // the patterns are valid
 		for _, file := range files {
 			if text, _ := fs.ReadFile(root, file); namesKeelson.Match(text) {
