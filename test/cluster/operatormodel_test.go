@@ -33,13 +33,11 @@ func TestHistoryModelInOperation(t *testing.T) {
 				m.rnd = rand.New(rand.NewPCG(1, 1))
 			}
 			o := operate(m)
-			incidents := map[string]func(){
-				"drill": o.drill, "etcd's restore": o.restoreAsEtcd, "start in an outage": o.startInOutage, "rollback": o.rollBack,
-			}
+			incidents := map[string]func(){"start in an outage": o.startInOutage, "rollback": o.rollBack}
 			if tier.Exhaustive() {
 				maps.Copy(incidents, map[string]func(){
 					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },
-					"revived value": o.reviveLeak,
+					"drill": o.drill, "etcd's restore": o.restoreAsEtcd, "revived value": o.reviveLeak,
 					"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
 					"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
 				})
