@@ -68,6 +68,7 @@ func TestStartHA(t *testing.T) {
 	if mode := cp3.Run("stat -c %a /etc/keelson/token"); mode != "600\n" {
 		t.Errorf("the token file has the mode %s", mode)
 	}
+	called := g.heartbeat()
 	g.page.Leave(t, "it needs root: TestGuide of test/controlplanes runs it", "Start keelson", "keelson join")
 	for _, m := range g.machines {
 		m.service("systemctl enable --now --no-block keelson", "--name="+m.name, "--listen-peer-urls=https://"+m.address+":2380",
@@ -77,6 +78,7 @@ func TestStartHA(t *testing.T) {
 		m.Ready(m.server)
 	}
 	g.shows("Check")
+	called()
 	g.kubeadm()
 	cp3.has("/registry/namespaces/default")
 }
