@@ -54,6 +54,10 @@ var wallClock = map[string]string{
 	"embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
 	"cluster/restore.go:UnixMilli":          "when a backup was written, to find the newest; no deadline depends on it",
 	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
+	"embed/purge.go:Local":                  "the type ledger.Local, which is no time",
+	"embed/purgeledger.go:Local":            "the same",
+	"embed/purgeledger.go:Unix":             "whether data is older than a purge, by stored times; no deadline depends on it",
+	"raftlog/force.go:Unix":                 "when the revision was raised, for people",
 	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
 	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",
 }

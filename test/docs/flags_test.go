@@ -99,7 +99,7 @@ var (
 	variable = regexp.MustCompile(`\bKEELSON_([A-Z0-9_]*[A-Z0-9])\b`)
 	// invoked matches a keelson command and its flags; the command may have several
 	// words.
-	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|reset|migrate|import|export|verify|check|repair|get|ls|top|log|diff|undelete|undo|purge|web|tenant|create|list|backup|move|resume|delete|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
+	invoked = regexp.MustCompile(`(?:^|[ \x60]|bin/)keelson((?: (?:snapshot|save|status|restore|reset|migrate|join|import|export|verify|check|repair|get|ls|top|log|diff|undelete|undo|purge|web|tenant|create|list|backup|move|resume|delete|kine|version)\b)*)((?: [^\x60|#;&]*)?)`)
 )
 
 // flagsOf returns the flags that the help of a command lists, and the help.
