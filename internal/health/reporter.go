@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
@@ -361,7 +362,8 @@ func askOlderPeer(ctx context.Context, conn *grpc.ClientConn, n *Node) error {
 
 // describe returns the cause of err without gRPC's wrapping.
 func describe(err error) string {
-	if errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
+	gaveUp := strings.Contains(err.Error(), net.ErrClosed.Error()) // gRPC closes a connection whose handshake gets no answer
+	if gaveUp || errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
 		return "no answer in time"
 	}
 	text := status.Convert(err).Message()

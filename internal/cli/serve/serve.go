@@ -17,6 +17,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -37,7 +38,11 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	}
 	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
 	err := run(ctx, c, prepare, note.Started)
-	note.End(err)
+	if errors.Is(err, datastore.ErrRemoved) {
+		note.End(advice.Hint(err, ": to add it again, run keelson join --rejoin"))
+	} else {
+		note.End(err)
+	}
 	return err
 }
 
