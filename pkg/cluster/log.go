@@ -26,7 +26,10 @@ type nodeLog struct {
 	patience *time.Timer // mu; runs since GiveUp
 }
 
-var _ driver.Log = (*nodeLog)(nil)
+var (
+	_ driver.Log    = (*nodeLog)(nil)
+	_ driver.Eraser = (*nodeLog)(nil)
+)
 
 // Reopens implements driver.Log.
 func (*nodeLog) Reopens(cause error) bool {

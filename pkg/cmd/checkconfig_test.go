@@ -40,7 +40,7 @@ func TestCheckConfig(t *testing.T) {
 	}
 	check(template+"snapshot-schedule: '@daily'\nsnapshot-dir: "+dir+"/new", 0, "is valid")
 	for line, want := range map[string]string{
-		"log-levle: info":                         candidate + ", line 3",
+		"log-lvels: info":                         candidate + ", line 3",
 		"max-txn-ops: many":                       candidate + ", line 3",
 		"lazy-sync: 1m":                           "cluster node",
 		"token-file: /missing":                    "/missing",

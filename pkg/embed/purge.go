@@ -23,11 +23,11 @@ import (
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -276,11 +276,6 @@ func (g *generation) scan(ctx context.Context, keys pack.Ranges, fn func(string,
 	})
 }
 
-// raftEraser is the log of a node. driver.Log is released, so it cannot gain this method.
-type raftEraser interface{ EraseApplied(context.Context) error }
-
-var _ raftEraser = (*raftlog.Log)(nil)
-
 // eraseLog erases deleted records from a data directory. That reads the whole database, so a file records it.
 func (g *generation) eraseLog(ctx context.Context, newest purge.Purge) error {
 	dir := g.backend.set.place.Directory()
@@ -296,7 +291,7 @@ func (g *generation) eraseLog(ctx context.Context, newest purge.Purge) error {
 		return nil
 	}
 	if g.backend.node != nil {
-		node, ok := g.data.(raftEraser)
+		node, ok := g.data.(driver.Eraser)
 		if !ok {
 			return errors.New("the log of this node cannot be erased")
 		}

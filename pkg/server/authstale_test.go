@@ -19,7 +19,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
@@ -111,6 +113,8 @@ func TestStaleRights(t *testing.T) {
 		"instance" + pb.Lease_LeaseKeepAlive_FullMethodName: true,
 		pb.Lease_LeaseLeases_FullMethodName:                 true,
 		pb.Maintenance_Status_FullMethodName:                true,
+		purge.ListMethod:                                    true,
+		purge.ExchangeMethod:                                true,
 	}
 	for kind, start := range lagging {
 		for what, l := range losses {
@@ -119,12 +123,22 @@ func TestStaleRights(t *testing.T) {
 					continue
 				}
 				t.Run(kind+"/"+what+name, func(t *testing.T) {
-					found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(replaceSlash(name)))
+					like := name
+					if strings.Contains(name, purge.Service) { // it has no descriptor
+						like = pb.Maintenance_Hash_FullMethodName
+					}
+					found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(replaceSlash(like)))
 					if err != nil {
 						t.Fatal(err)
 					}
 					desc := found.(protoreflect.MethodDescriptor)
 					req := requestOf(t, desc)
+					switch name {
+					case purge.ListMethod:
+						req = new(historypb.VersionsRequest)
+					case purge.ExchangeMethod:
+						req = wrapperspb.Bytes([]byte("{}"))
+					}
 					switch r := req.(type) {
 					case *historypb.VersionsRequest:
 						r.Ranges = []*historypb.Range{{Key: []byte("k")}}
@@ -134,6 +148,7 @@ func TestStaleRights(t *testing.T) {
 						r.Linearizable = true
 					}
 					current, behind := start(t)
+					behind.server.cfg.Purges = noPurges{}
 					caller, lose := l.prepare(t, current, behind, "root")
 					lose()
 					got := behind.call(caller, name, desc, req)
@@ -151,6 +166,12 @@ func TestStaleRights(t *testing.T) {
 			}
 		}
 	}
+}
+
+type noPurges struct{ purge.Server }
+
+func (noPurges) Exchange(context.Context, map[string]int64) (purge.State, error) {
+	return purge.State{}, nil
 }
 
 // TestStaleAlarmList: Alarm is a method with changes, but the store does not check a list.

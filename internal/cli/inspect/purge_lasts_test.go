@@ -58,7 +58,7 @@ func TestPurgeMasksBackups(t *testing.T) {
 		return times
 	}
 	first := written()
-	_, err := s.Client.Delete(t.Context(), "", clientv3.WithFromKey())
+	_, err := s.Delete(t.Context(), "", clientv3.WithFromKey())
 	testaid.Must(t, err)
 	s.CompactAll()
 	snapshotOf(t, backups, 8)
@@ -220,7 +220,7 @@ func TestPurgeAndUnknownOrigin(t *testing.T) {
 	for range 2 { // the first one makes the server list its backups
 		prints(t, clitest.ExitOK, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
 	}
-	if all, err := s.Client.Get(t.Context(), purge.Prefix, clientv3.WithPrefix()); err != nil || all.Count != 1 {
+	if all, err := s.Get(t.Context(), purge.Prefix, clientv3.WithPrefix()); err != nil || all.Count != 1 {
 		t.Errorf("the records after a reset: %v, %v", all, err)
 	}
 }

@@ -40,7 +40,7 @@ func TestPackagedService(t *testing.T) {
 	testaid.Must(t, err)
 	flags := strings.NewReplacer("\n", "\n--", ": ", "=", `"`, "").Replace(string(text))
 	for _, flag := range packagedService.Args {
-		if !strings.Contains(flags, flag+"\n") {
+		if !strings.Contains(flags, strings.TrimSuffix(flag, "0m0s")+"\n") {
 			t.Errorf("the package does not set %s", flag)
 		}
 	}

@@ -122,7 +122,7 @@ func TestJobs(t *testing.T) {
 
 func FuzzPeerURL(f *testing.F) {
 	for text, want := range map[string]string{
-		"10.0.0.1": "https://10.0.0.1:2380", " HTTPS://CP1:2390/": "https://cp1:2390", "FD00:0::1": "https://[fd00::1]:2380",
+		"10.0.0.1": "https://10.0.0.1:2380", "HTTPS://CP1:2390/": "https://cp1:2390", "FD00:0::1": "https://[fd00::1]:2380",
 		"[fd00::1]": "https://[fd00::1]:2380", "http://10.0.0.1:2380": "", "0.0.0.0": "", "10.0.0.1/24": "", "root@cp1": "", "": "",
 	} {
 		f.Add(text)

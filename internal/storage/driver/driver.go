@@ -112,6 +112,9 @@ func (c *Config) ReportWait(ctx context.Context, why error) {
 	}
 }
 
+// Eraser is the Log of a node, which can erase its Raft log. Log is released, so it cannot gain this method.
+type Eraser interface{ EraseApplied(context.Context) error }
+
 // Backend is a location that a server has opened.
 type Backend interface {
 	// Open opens the log; the caller loads it. before is the log that was loaded last,
