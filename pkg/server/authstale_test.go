@@ -125,7 +125,7 @@ func TestStaleRights(t *testing.T) {
 				t.Run(kind+"/"+what+name, func(t *testing.T) {
 					like := name
 					if strings.Contains(name, purge.Service) { // it has no descriptor
-						like = pb.Maintenance_Hash_FullMethodName
+						like = historypb.Purge_Purge_FullMethodName
 					}
 					found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(replaceSlash(like)))
 					if err != nil {
