@@ -33,7 +33,7 @@ const joinExamples = `  # Add this machine, or replace the lost cp3 with it
   keelson join --new 10.0.0.1 10.0.0.2 10.0.0.3
   keelson join 10.1.0.1 10.1.0.2 10.1.0.3
 
-  # After the loss of most or all machines: continue from this one, or the backup
+  # Most or all machines are lost: continue from this one, or the backup
   keelson join --recover
 
   # Point Kubernetes at keelson again
