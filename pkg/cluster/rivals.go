@@ -134,7 +134,8 @@ func (n *Node) giveWay(what string) error {
 }
 
 func (n *Node) errClaimed(what string) error {
-	return fmt.Errorf("%w: %s. Either it started with an empty data directory, or you rescued or restored it and an old node has started again. "+
+	return fmt.Errorf("%w: %s. Either it started with an empty data directory, "+
+		"or you rescued or restored it and an old node has started again. "+
 		"Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, "+
 		"stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
 		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, layout.Claimed), wayBack)

@@ -311,7 +311,8 @@ func (c *checker) raft(dir string, position eventlog.Position, stored uint64) er
 		c.Note(`this node has no raft/origin, so it cannot tell its cluster from one that empty nodes have founded with the same IDs: see "Nodes that started empty" in docs/cluster-recovery.md`)
 	}
 	if in.Incarnation != nil {
-		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. To get a new incarnation, follow "Replace the damaged node" in docs/cluster.md while the others have a majority`, in.Incarnation)
+		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. `+
+			`To get a new incarnation, follow "Replace the damaged node" in docs/cluster.md while the others have a majority`, in.Incarnation)
 	}
 	if in.Forced {
 		c.Note("%s", forcedNote(in))
