@@ -64,6 +64,13 @@ func (a *AccessFlags) WithoutVariables() *AccessFlags {
 	return &b
 }
 
+// DefaultAccess returns the defaults, for a command that lacks these flags.
+func DefaultAccess() *AccessFlags {
+	a := &AccessFlags{}
+	a.DialTimeout = dialTimeout
+	return a
+}
+
 // AddAccessFlags adds the flags to cmd. second also adds those for a second server.
 func AddAccessFlags(cmd *cobra.Command, second bool) *AccessFlags {
 	a := &AccessFlags{}
@@ -101,7 +108,7 @@ func (a *AccessFlags) ClientConfig(second bool) remote.Config {
 }
 
 // Open opens a location for reading. second selects the credentials of the second server.
-func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
+func (a *AccessFlags) Open(ctx context.Context, cmd Caller, p Location, second bool) (snapshot.Source, error) {
 	src, err := a.openLocation(ctx, cmd, p, second)
 	if err != nil && ctx.Err() != nil {
 		err = errors.New("interrupted: nothing was changed")
@@ -113,7 +120,7 @@ func (a *AccessFlags) Open(ctx context.Context, cmd *cobra.Command, p Location, 
 }
 
 // openLocation may return a typed nil together with an error.
-func (a *AccessFlags) openLocation(ctx context.Context, cmd *cobra.Command, p Location, second bool) (snapshot.Source, error) {
+func (a *AccessFlags) openLocation(ctx context.Context, cmd Caller, p Location, second bool) (snapshot.Source, error) {
 	switch p.Kind {
 	case KindData:
 		defer p.StartWait(ctx).End()
@@ -155,7 +162,7 @@ func (a *AccessFlags) openKine(ctx context.Context, p Location) (*kine.Source, e
 }
 
 // OpenS3 copies a snapshot from S3 to a temporary file.
-func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location) (*etcdfile.Reader, error) {
+func (a *AccessFlags) OpenS3(ctx context.Context, cmd Caller, p Location) (*etcdfile.Reader, error) {
 	opt, err := S3Options(ctx, p.Address)
 	if err != nil {
 		return nil, err
@@ -188,7 +195,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd *cobra.Command, p Location
 }
 
 // openServer reads a server through a snapshot, which has everything, or in pages.
-func (a *AccessFlags) openServer(ctx context.Context, cmd *cobra.Command, p Location, second bool) (src snapshot.Source, err error) {
+func (a *AccessFlags) openServer(ctx context.Context, cmd Caller, p Location, second bool) (src snapshot.Source, err error) {
 	client, err := a.Dial(ctx, p, second)
 	if err != nil {
 		return nil, err

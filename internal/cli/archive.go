@@ -12,8 +12,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
@@ -40,7 +38,7 @@ func IsCompressed(path string) bool {
 }
 
 // openCompressed opens the snapshot in a zip or gzip file.
-func (a *AccessFlags) openCompressed(ctx context.Context, cmd *cobra.Command, path string) (*etcdfile.Reader, error) {
+func (a *AccessFlags) openCompressed(ctx context.Context, cmd Caller, path string) (*etcdfile.Reader, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -53,7 +51,7 @@ func (a *AccessFlags) openCompressed(ctx context.Context, cmd *cobra.Command, pa
 }
 
 // unpackAndVerify is verifyFile for a file that may be compressed.
-func (a *AccessFlags) unpackAndVerify(ctx context.Context, cmd *cobra.Command, name string, file *os.File) (*etcdfile.Reader, error) {
+func (a *AccessFlags) unpackAndVerify(ctx context.Context, cmd Caller, name string, file *os.File) (*etcdfile.Reader, error) {
 	if !a.Unpack || !hasMagic(file, gzipMagic) && !hasMagic(file, zipMagic) {
 		return verifyFile(ctx, cmd, name, file)
 	}

@@ -31,7 +31,7 @@ func (e *LoggedError) Unwrap() error { return e.Err }
 
 // QuietLogger returns a logger for the server's packages that prints only warnings, because
 // commands report their own results.
-func QuietLogger(cmd *cobra.Command) *logrus.Entry {
+func QuietLogger(cmd Caller) *logrus.Entry {
 	logger := logrus.New()
 	logger.SetOutput(cmd.ErrOrStderr())
 	logger.SetLevel(logrus.WarnLevel)
@@ -82,7 +82,7 @@ func Printf(cmd *cobra.Command, format string, args ...any) {
 }
 
 // Notef prints a remark on stderr.
-func Notef(cmd *cobra.Command, format string, args ...any) {
+func Notef(cmd Caller, format string, args ...any) {
 	fmt.Fprintf(cmd.ErrOrStderr(), "keelson: %s\n", printable.Lines(fmt.Sprintf(format, args...)))
 }
 
@@ -90,7 +90,7 @@ func Notef(cmd *cobra.Command, format string, args ...any) {
 const warningLine = "keelson: warning: %s\n"
 
 // Warnf prints a warning on stderr.
-func Warnf(cmd *cobra.Command, format string, args ...any) {
+func Warnf(cmd Caller, format string, args ...any) {
 	fmt.Fprintf(cmd.ErrOrStderr(), warningLine, printable.Lines(fmt.Sprintf(format, args...)))
 }
 

@@ -51,6 +51,8 @@ type ServerFlags struct {
 	remote.Config
 }
 
+const dialTimeout = 5 * time.Second
+
 // Add registers the flags, except --endpoints.
 func (s *ServerFlags) Add(f *pflag.FlagSet) {
 	f.StringVar(&s.CACert, "cacert", "", "`file` with the CA of the server's certificate; each connection flag can also be set by a variable, such as ETCDCTL_CACERT")
@@ -59,7 +61,7 @@ func (s *ServerFlags) Add(f *pflag.FlagSet) {
 	f.BoolVar(&s.InsecureSkipTLSVerify, "insecure-skip-tls-verify", false, "do not check the server's certificate: for tests only")
 	f.StringVar(&s.User, "user", "", "`name`, or name:password, if the server has users")
 	f.StringVar(&s.Password, "password", "", "`password`; ETCDCTL_PASSWORD is safer, since ps does not show it")
-	f.DurationVar(&s.DialTimeout, "dial-timeout", 5*time.Second, "maximum `time` to wait for a connection")
+	f.DurationVar(&s.DialTimeout, "dial-timeout", dialTimeout, "maximum `time` to wait for a connection")
 	ConnectionFlags.Add(f, serverFlagNames[1:]...)
 }
 

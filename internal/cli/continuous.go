@@ -11,25 +11,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 )
 
-// Backups is what a directory or an S3 prefix has: snapshots, a continuous backup, both or neither.
-type Backups struct {
-	inventory.Inventory
-	Continuous *continuous.Backup
-	Store      objstore.Store // nil unless the location was listed
-	Names      []string
-}
-
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.
-func FindBackups(ctx context.Context, cmd *cobra.Command, location string) (found Backups, err error) {
+func FindBackups(ctx context.Context, cmd Caller, location string) (found restore.Listing, err error) {
 	isS3 := objstore.IsS3(location)
 	name := strings.TrimSuffix(path.Base(location), agekey.Suffix)
 	if _, scheduled := inventory.ParseFile(location); isS3 && scheduled {

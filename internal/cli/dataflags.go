@@ -23,14 +23,20 @@ type DataFlags struct {
 // dataFlagNames are the flags of DataFlags.
 var dataFlagNames = []string{"config-file", "name", "data-dir", "datastore"}
 
-// AddDataFlags adds these flags to cmd.
-func AddDataFlags(cmd *cobra.Command) *DataFlags {
+// NewDataFlags returns a server's settings that belong to no command.
+func NewDataFlags() *DataFlags {
 	d := &DataFlags{Config: config.New(), Flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
 	d.Config.AddFlags(d.Flags)
+	SourceFlags.Add(d.Flags, dataFlagNames...)
+	return d
+}
+
+// AddDataFlags adds these flags to cmd.
+func AddDataFlags(cmd *cobra.Command) *DataFlags {
+	d := NewDataFlags()
 	for _, name := range dataFlagNames {
 		cmd.Flags().AddFlag(d.Flags.Lookup(name))
 	}
-	SourceFlags.Add(d.Flags, dataFlagNames...)
 	return d
 }
 
@@ -42,7 +48,7 @@ func (d *DataFlags) Changed() bool {
 // Location returns where the data is. If the command line names a directory, exactly this
 // directory must be used: a variable or the configuration file must not select other
 // data, as they may for a server, which also keeps its socket in the directory.
-func (d *DataFlags) Location(cmd *cobra.Command, environ []string) (Location, error) {
+func (d *DataFlags) Location(cmd Caller, environ []string) (Location, error) {
 	typed, directory := d.Flags.Changed("datastore"), d.Flags.Changed("data-dir")
 	if err := d.Config.Read(d.Flags, environ); err != nil {
 		return Location{}, err

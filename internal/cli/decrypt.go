@@ -8,8 +8,6 @@ import (
 	"os"
 	"sync"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -24,7 +22,7 @@ const identityVariable = config.EnvPrefix + "BACKUP_IDENTITY_FILE"
 var pipedKeys sync.Map
 
 // Keys returns the private keys that cmd's IdentityFlag names, or else its variable.
-func Keys(cmd *cobra.Command) (agekey.Keys, error) {
+func Keys(cmd Caller) (agekey.Keys, error) {
 	setting, file := identityVariable, os.Getenv(identityVariable)
 	if f := cmd.Flags().Lookup(IdentityFlag); f != nil {
 		setting, file = "--"+IdentityFlag, cmp.Or(f.Value.String(), file)
@@ -44,7 +42,7 @@ func Keys(cmd *cobra.Command) (agekey.Keys, error) {
 }
 
 // decrypted returns file, or closes it and returns a temporary decrypted copy.
-func decrypted(cmd *cobra.Command, file *os.File) (*os.File, error) {
+func decrypted(cmd Caller, file *os.File) (*os.File, error) {
 	armored := hasMagic(file, []byte(agekey.ArmorMagic))
 	if !armored && !hasMagic(file, []byte(agekey.Magic)) {
 		return file, nil

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -67,7 +65,7 @@ func S3Options(ctx context.Context, location string) (opt s3config.Options, err 
 }
 
 func s3FromVariables() (s3config.Options, error) {
-	d := AddDataFlags(new(cobra.Command))
+	d := NewDataFlags()
 	other := func(pair string) bool { return !strings.HasPrefix(pair, config.EnvPrefix+"SNAPSHOT_S3_") }
 	err := d.Config.Read(d.Flags, slices.DeleteFunc(os.Environ(), other))
 	return d.s3Options(), err
@@ -81,7 +79,7 @@ func SelectsStorage(pair string) bool { return storageVariable.MatchString(pair)
 // adoptS3 exports the installed service's credentials and returns its settings, if they are for this
 // bucket and the user has set none.
 func adoptS3(location string) (none s3config.Options) {
-	d := AddDataFlags(new(cobra.Command))
+	d := NewDataFlags()
 	unit, environ, err := d.FindService(nil)
 	if unit == nil || err != nil || d.Config.Read(d.Flags, environ) != nil || !d.UsesBucket(location) {
 		return none

@@ -31,7 +31,7 @@ func (d *DataFlags) FindService(environ []string) (*installed.Service, []string,
 	if service == nil {
 		return nil, environ, nil
 	}
-	its := AddDataFlags(&cobra.Command{})
+	its := NewDataFlags()
 	err = errors.Join(err, its.Flags.Parse(service.Args))
 	merged := slices.Clone(service.Environ)
 	its.Flags.Visit(func(f *pflag.Flag) { // as variables, so that the user's flags override them

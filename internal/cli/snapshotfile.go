@@ -8,15 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
 // OpenFile opens a file in etcd's format and verifies it.
-func OpenFile(ctx context.Context, cmd *cobra.Command, file string, skipHashCheck bool) (*etcdfile.Reader, error) {
+func OpenFile(ctx context.Context, cmd Caller, file string, skipHashCheck bool) (*etcdfile.Reader, error) {
 	src, err := VerifyPath(ctx, cmd, file)
 	if src, err = Verified(ctx, cmd, file, src, err, skipHashCheck); err != nil {
 		return nil, err
@@ -28,7 +26,7 @@ func OpenFile(ctx context.Context, cmd *cobra.Command, file string, skipHashChec
 }
 
 // Verified explains err, the result of opening src, and refuses a file without a checksum.
-func Verified(ctx context.Context, cmd *cobra.Command, file string, src *etcdfile.Reader, err error, skipHashCheck bool) (*etcdfile.Reader, error) {
+func Verified(ctx context.Context, cmd Caller, file string, src *etcdfile.Reader, err error, skipHashCheck bool) (*etcdfile.Reader, error) {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, errors.New("interrupted: nothing was changed")
@@ -46,7 +44,7 @@ func Verified(ctx context.Context, cmd *cobra.Command, file string, src *etcdfil
 
 // checkWAL refuses the db file in etcd's data directory if it lacks writes that etcd has
 // acknowledged.
-func checkWAL(cmd *cobra.Command, file string, src *etcdfile.Reader) error {
+func checkWAL(cmd Caller, file string, src *etcdfile.Reader) error {
 	whole, err := filepath.EvalSymlinks(file)
 	if err == nil {
 		whole, err = filepath.Abs(whole)
@@ -78,7 +76,7 @@ func FilterAuth(src snapshot.Source, withoutAuth bool) snapshot.Source {
 }
 
 // VerifyPath opens a file in etcd's format, and shows the progress of its verification.
-func VerifyPath(ctx context.Context, cmd *cobra.Command, path string) (*etcdfile.Reader, error) {
+func VerifyPath(ctx context.Context, cmd Caller, path string) (*etcdfile.Reader, error) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return nil, fmt.Errorf("the directory %s has no backups: check the path, and that its volume is mounted; subdirectories are not searched", path)
 	} else if err == nil && !info.Mode().IsRegular() { // opening a pipe could wait forever
@@ -96,7 +94,7 @@ func VerifyPath(ctx context.Context, cmd *cobra.Command, path string) (*etcdfile
 }
 
 // verifyFile is VerifyPath for an open file. name is for people.
-func verifyFile(ctx context.Context, cmd *cobra.Command, name string, file *os.File) (*etcdfile.Reader, error) {
+func verifyFile(ctx context.Context, cmd Caller, name string, file *os.File) (*etcdfile.Reader, error) {
 	file, err := decrypted(cmd, file)
 	if err != nil {
 		return nil, err

@@ -94,7 +94,7 @@ func checkAccounts(s *embed.Config) error {
 
 // checkSameData finds a file with which the server would leave its data behind, and start empty.
 func checkSameData(cmd *cobra.Command, c *config.Config, environ []string) error {
-	current := cli.AddDataFlags(new(cobra.Command))
+	current := cli.NewDataFlags()
 	data, _ := current.Location(cmd, append(slices.Clip(environ), config.EnvPrefix+"CONFIG_FILE="+c.ConfigFile)) // none if it is invalid
 	next, _, err := c.Server.Data()
 	if dir := data.Directory(); dir != "" && next != "" && layout.Inspect(dir).Database && !layout.Inspect(next).Database {

@@ -89,6 +89,23 @@ func (c Catalog) Choose(w Writer) Choice {
 	return among(all)
 }
 
+// OtherStore returns a store with backups here whose data does not have this ID, or the zero Record.
+// A store that w's reset has discarded does not count.
+func (c Catalog) OtherStore(w Writer, id string) Record {
+	own := c.Own(w)
+	for _, store := range c.Stores() {
+		r, _ := c.Resolve(store.Series)
+		_, ships := c.TimelineOf(r)
+		// After a reset, other snapshots raise no alarm, but a continuous backup takes only one store.
+		harmless := own.Began == Reset && (store.Series == own.Series || !ships)
+		superseded := !ships && len(c.Snapshots(r.Series)) == 0 // only an earlier timeline is left
+		if r.Exists() && store.Data != id && !harmless && !superseded {
+			return r
+		}
+	}
+	return Record{}
+}
+
 // storesOf returns the stores that may have the newest data of w.
 func (c Catalog) storesOf(w Writer) Records {
 	own, elsewhere := c.Own(w), c.Elsewhere(w)

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -28,8 +29,8 @@ const (
 
 // found is what a server without data has found.
 type found struct {
-	lineage.Catalog
-	log       *continuous.Backup // nil unless it has data
+	restore.Backups // Log is nil unless it has data
+
 	claim     continuous.Claim
 	start     lineage.EmptyStart
 	elsewhere lineage.Record // of start.Elsewhere
@@ -47,7 +48,7 @@ func (s *Service) findBackup(ctx context.Context) (*found, error) {
 		return f, nil
 	case outcome != lineage.StartEmpty:
 		return nil, s.refusal(f, outcome)
-	case f.log != nil:
+	case f.Log != nil:
 		return nil, fmt.Errorf("%s has data of unknown origin: check it with keelson snapshot status, and run keelson restore", s.logStore)
 	}
 	for _, location := range s.stores() {
@@ -86,25 +87,29 @@ func (s *Service) readLocations(ctx context.Context) (*found, error) {
 	f := new(found)
 	inLog, err := s.list(ctx, s.logStore)
 	if err == nil && s.logStore != nil {
-		f.log, err = s.backupWithData(ctx)
+		f.LogAt = s.logStore.String()
+		f.Log, err = s.backupWithData(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	var inDir listed
 	var timelines []lineage.Timeline
-	if f.log == nil {
+	if f.Log == nil {
 		inDir, err = s.list(ctx, s.snapshotStore)
 	} else {
 		inDir, err = within(ctx, sideTimeout, func(ctx context.Context) (listed, error) { return s.list(ctx, s.snapshotStore) })
 		if err != nil { // its disk may have died with the data
 			s.Log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
 		}
-		if f.claim, err = f.log.LastClaim(ctx); err == nil {
-			timelines, err = f.log.Origins(ctx)
+		if f.claim, err = f.Log.LastClaim(ctx); err == nil {
+			timelines, err = f.Log.Origins(ctx)
 		}
 	}
 	f.Catalog = lineage.NewCatalog(lineage.Merge(inLog.records, inDir.records), inventory.Parse(slices.Values(inDir.names)), timelines)
+	if s.snapshotStore != nil {
+		f.AddFiles(s.snapshotStore.String(), f.Inventory)
+	}
 	if !objstore.IsS3(s.Dir) || s.RestoreOrigin != OriginOwn { // in a bucket, the marker may be another site's
 		f.Presumed = f.Inventory.Owned(s.origin().Server)
 	}

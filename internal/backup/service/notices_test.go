@@ -23,7 +23,8 @@ func TestNoticesOfPod(t *testing.T) {
 		"a host may have run offline": {host, true, nil, 1},
 	} {
 		before := lineage.Record{Seq: 1, Series: "a", Writer: c.writer, Notices: c.open}
-		f := &found{Catalog: lineage.Catalog{Records: lineage.Records{before}}, claim: continuous.Claim{Stopped: c.stopped}}
+		f := &found{claim: continuous.Claim{Stopped: c.stopped}}
+		f.Records = lineage.Records{before}
 		if got := (&Service{writer: c.writer}).notices(f, restore.Source{Source: new(continuous.Source), Origin: before}); len(got) != c.want {
 			t.Errorf("%s: %+v", name, got)
 		}

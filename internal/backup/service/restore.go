@@ -100,7 +100,7 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 		return err
 	}
 	defer from.Close()
-	job.Backup, job.Known, job.Notices = f.log, f.Catalog, s.notices(f, from)
+	job.Backup, job.Known, job.Notices = f.Log, f.Catalog, s.notices(f, from)
 	_ = job.FindPurges(ctx, from, s.keys) // the server tries again, and reports a failure
 	err = job.Run(ctx, from, func(src snapshot.Source, sink *datalog.Sink) error {
 		_, err := snapshot.Copy(ctx, sink, src, nil)
@@ -143,50 +143,45 @@ func (s *Service) notices(f *found, from restore.Source) []notice.Notice {
 }
 
 // open returns the chosen backup, and the message for its restore.
-func (s *Service) open(ctx context.Context, f *found) (_ restore.Source, done string, _ error) {
-	log := s.Log.WithField("origin", f.start.Origin())
-	switch {
-	case f.start.Decide() == lineage.StartOver:
+func (s *Service) open(ctx context.Context, f *found) (none restore.Source, done string, _ error) {
+	if f.start.Decide() == lineage.StartOver {
 		return restore.Blank(), "starting without data: the store was reset, and has had no backup since", nil
-	case f.log != nil:
-		from, err := s.openContinuous(ctx, f, log.WithField("backup", s.logStore.String()))
-		return from, "restored the continuous backup", err
 	}
-	newest, rival := f.Snapshot(f.start.Record, time.Time{})
-	path := s.snapshotPath(f.Catalog, newest)
-	if rival.ID != "" {
-		return restore.Source{}, "", fmt.Errorf("%s has the highest revision, but %s was made later: pass the right one to keelson restore",
-			path, s.snapshotPath(f.Catalog, rival))
+	log := s.Log.WithField("origin", f.start.Origin())
+	if f.Log != nil {
+		log = log.WithField("backup", f.LogAt)
+		log.Info("there is no data; reading the continuous backup")
+		if err := f.Log.CheckMounted(ctx, s.Location.Directory()); err != nil {
+			return none, "", err
+		}
 	}
-	log.WithField("backup", path).Info("there is no data; reading the newest snapshot")
-	file, err := s.openSnapshot(ctx, path)
+	query := continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}}
+	picked, err := f.Pick(ctx, restore.Request{Query: query, Store: f.start.Record, PreferLog: true})
+	if errors.As(err, new(*restore.RivalError)) {
+		err = fmt.Errorf("%w: pass the right one to keelson restore", err)
+	}
 	if err != nil {
-		return restore.Source{}, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", path, err)
+		return none, "", err
 	}
-	return restore.FromFile(file, path, f.Catalog), "restored the snapshot", nil
+	if state := picked.State; state != nil {
+		if s.snapshotStore != nil && s.Dir != s.Continuous { // no reason to fail: it may be ahead by a few lease renewals
+			state.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
+		}
+		for _, warning := range state.Warnings {
+			log.Warn(warning)
+		}
+		return restore.FromLog(state, f.LogAt, f.Catalog), "restored the continuous backup", nil
+	}
+	log.WithField("backup", picked.File).Info("there is no data; reading the newest snapshot")
+	file, err := s.openSnapshot(ctx, picked.File)
+	if err != nil {
+		return none, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", picked.File, err)
+	}
+	return restore.FromFile(file, picked.File, f.Catalog), "restored the snapshot", nil
 }
 
 func (s *Service) snapshotPath(c lineage.Catalog, name inventory.Snapshot) string {
 	return strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + c.Inventory.File(name)
-}
-
-func (s *Service) openContinuous(ctx context.Context, f *found, log *logrus.Entry) (restore.Source, error) {
-	log.Info("there is no data; reading the continuous backup")
-	if err := f.log.CheckMounted(ctx, s.Location.Directory()); err != nil {
-		return restore.Source{}, err
-	}
-	src, err := f.log.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})
-	if err != nil {
-		return restore.Source{}, err
-	}
-	f.log.WarnOfSnapshots(src)
-	if s.snapshotStore != nil && s.Dir != s.Continuous { // no reason to fail: it may be ahead by a few lease renewals
-		src.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
-	}
-	for _, warning := range src.Warnings {
-		log.Warn(warning)
-	}
-	return restore.FromLog(src, s.logStore.String(), f.Catalog), nil
 }
 
 // RefuseEmpty keeps --restore-if-empty from serving an empty database that already existed.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -44,7 +45,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 	if service == nil || !service.Systemd {
 		return nil, switchover.ErrLayout.Errorf("the systemd service keelson is not installed")
 	}
-	flags := cli.AddDataFlags(new(cobra.Command))
+	flags := cli.NewDataFlags()
 	if err := flags.Flags.Parse(config.Args(service.Args, flags.Flags)); err != nil {
 		return nil, fmt.Errorf("keelson.service: %w", err)
 	}
@@ -124,13 +125,11 @@ func oldState(ctx context.Context, path string) (snapshot.State, error) {
 	if err != nil {
 		return snapshot.State{}, err
 	}
-	quiet := new(cobra.Command) // the warnings of a source are about importing it
-	quiet.SetErr(io.Discard)
-	return stateOf(ctx, quiet, from)
+	return stateOf(ctx, cli.Quiet(new(pflag.FlagSet)), from) // the warnings of a source are about importing it
 }
 
-func stateOf(ctx context.Context, cmd *cobra.Command, from cli.Location) (snapshot.State, error) {
-	src, err := cli.AddAccessFlags(new(cobra.Command), false).Open(ctx, cmd, from, false)
+func stateOf(ctx context.Context, cmd cli.Caller, from cli.Location) (snapshot.State, error) {
+	src, err := cli.DefaultAccess().Open(ctx, cmd, from, false)
 	if err != nil {
 		return snapshot.State{}, err
 	}

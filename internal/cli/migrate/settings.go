@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -24,7 +22,7 @@ func isChosen(flags *cli.DataFlags, name string) bool {
 
 // withSettings returns the service's command line with further settings.
 func withSettings(service *installed.Service, added [][2]string) (*cli.DataFlags, error) {
-	flags := cli.AddDataFlags(new(cobra.Command))
+	flags := cli.NewDataFlags()
 	args := slices.Clone(service.Args)
 	for _, setting := range added {
 		args = append(args, "--"+setting[0]+"="+setting[1])

@@ -4,15 +4,13 @@ import (
 	"context"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // AddSettingsFlag lets a command read the server's backups with the server's own settings, as restore does.
 func (o *Flags) AddSettingsFlag() {
-	o.settings = cli.AddDataFlags(new(cobra.Command))
+	o.settings = cli.NewDataFlags()
 	file := o.settings.Flags.Lookup("config-file")
 	file.Usage = "the server's configuration `file`, for the settings of its backups (default that of the installed service)"
 	o.cmd.Flags().AddFlag(file)

@@ -215,7 +215,7 @@ func (o *Flags) OpenLocation(ctx context.Context, at cli.Location) (*Reader, err
 }
 
 // once prints a notice with say, unless the command has already printed it.
-func (o *Flags) once(say func(*cobra.Command, string, ...any), text string) {
+func (o *Flags) once(say func(cli.Caller, string, ...any), text string) {
 	if _, printed := o.noticed.LoadOrStore(text, true); !printed {
 		say(o.cmd, "%s", text)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
@@ -22,47 +21,26 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
-// catalog has the backups of both kinds at some locations.
+// catalog has the backups at the locations that a command has searched.
 type catalog struct {
-	lineage.Catalog
+	restore.Backups
 	locations []string
-	stores    []objstore.Store   // those that were listed
-	log       *continuous.Backup // nil if there is none
-	logAt     string
-	files     map[inventory.Snapshot]string // paths or URLs
-	names     []string
-	records   lineage.Records // the stored ones
 }
 
 // findBackups returns, even with an error, all that it has found.
-func findBackups(ctx context.Context, cmd *cobra.Command, locations ...string) (c catalog, err error) {
+func findBackups(ctx context.Context, cmd cli.Caller, locations ...string) (c catalog, err error) {
 	c.locations = slices.Compact(slices.DeleteFunc(locations, func(l string) bool { return l == "" }))
-	c.files = map[inventory.Snapshot]string{}
-	var timelines []lineage.Timeline
 	for _, location := range c.locations {
 		found, findErr := cli.FindBackups(ctx, cmd, location)
-		if c.log == nil && found.Continuous != nil {
-			c.log, c.logAt = found.Continuous, location
-			timelines, findErr = c.log.Origins(ctx)
-		}
 		err = errors.Join(err, findErr)
-		for _, s := range found.Snapshots {
-			c.files[s] = strings.TrimSuffix(location, "/") + "/" + found.File(s)
-		}
 		if found.Store == nil {
-			c.records = lineage.Merge(c.records, recordsBeside(ctx, location))
-			continue
+			c.Learn(recordsBeside(ctx, location)...)
+		} else {
+			err = errors.Join(err, c.Add(ctx, location, found))
 		}
-		records, readErr := lineage.Read(ctx, found.Store, found.Names, c.records)
-		err = errors.Join(err, readErr)
-		c.records = lineage.Merge(c.records, records)
-		c.stores = append(c.stores, found.Store)
-		c.names = append(c.names, found.Names...)
 	}
-	c.Catalog = lineage.NewCatalog(c.records, inventory.Parse(slices.Values(c.names)), timelines)
 	return c, err
 }
 
@@ -80,12 +58,6 @@ func recordsBeside(ctx context.Context, file string) lineage.Records {
 	return records
 }
 
-// learn adds records from elsewhere.
-func (c *catalog) learn(records ...lineage.Record) {
-	c.records = lineage.Merge(c.records, records)
-	c.Catalog = lineage.NewCatalog(c.records, c.Inventory, c.Timelines)
-}
-
 // writerOf returns the writer that a server with these settings and data would be.
 func writerOf(flags *cli.DataFlags, data cli.Location) lineage.Writer {
 	if data.Data == nil {
@@ -98,14 +70,14 @@ func writerOf(flags *cli.DataFlags, data cli.Location) lineage.Writer {
 const errNoLog advice.Code = "no-continuous-backup"
 
 // backups is findBackups at the server's own locations.
-func (s *serverSettings) backups(ctx context.Context, cmd *cobra.Command) (catalog, error) {
+func (s *serverSettings) backups(ctx context.Context, cmd cli.Caller) (catalog, error) {
 	b := s.Config.Server.Backup
 	if dir := s.data.Directory(); b.Dir == "" && dir != "" {
 		b.Dir = filepath.Join(cmp.Or(s.Config.Server.DataDir, dir), layout.Snapshots)
 	}
 	c, err := findBackups(ctx, cmd, b.Continuous, b.Dir)
-	c.learn(lineage.Load(s.data.Directory()))
-	if err == nil && b.Continuous != "" && c.log == nil { // a snapshot may be much older
+	c.Learn(lineage.Load(s.data.Directory()))
+	if err == nil && b.Continuous != "" && c.Log == nil { // a snapshot may be much older
 		err = errNoLog.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
 	}
 	return c, err
@@ -124,8 +96,6 @@ func (c catalog) warnOfLaterStates(cmd *cobra.Command, from restore.Source) {
 	}
 }
 
-func (c catalog) empty() bool { return c.log == nil && len(c.files) == 0 }
-
 func (c catalog) errEmpty() error {
 	return fmt.Errorf("found no backup in %s: check the location, and mount it if it is a volume. Or name a snapshot file, a directory or an s3:// URL. "+
 		"Only scheduled snapshots are found automatically, and a new server takes its first after a minute",
@@ -137,8 +107,8 @@ func moment(t time.Time) string { return t.Local().Format(time.RFC3339) }
 
 // ServiceBackups returns the backups in the locations of the installed service, and that service as their writer.
 func ServiceBackups(ctx context.Context) (none lineage.Catalog, nobody lineage.Writer, _ error) {
-	cmd := new(cobra.Command)
-	s := addServerSettings(cmd)
+	s := &serverSettings{DataFlags: cli.NewDataFlags()}
+	cmd := cli.Quiet(s.Flags)
 	if err := s.load(cmd, nil); err != nil {
 		return none, nobody, err
 	}
@@ -150,22 +120,14 @@ func ServiceBackups(ctx context.Context) (none lineage.Catalog, nobody lineage.W
 }
 
 // OtherStore describes a store other than the one with this ID whose backups are in the locations of the
-// installed service, or returns "". A store that a reset has discarded does not count.
+// installed service, or returns "".
 func OtherStore(ctx context.Context, id string) (string, error) {
 	c, writer, err := ServiceBackups(ctx)
 	if err != nil {
 		return "", err
 	}
-	own := c.Own(writer)
-	for _, store := range c.Stores() {
-		r, _ := c.Resolve(store.Series)
-		_, ships := c.TimelineOf(r)
-		// After a reset, other snapshots raise no alarm, but a continuous backup takes only one store.
-		harmless := own.Began == lineage.Reset && (store.Series == own.Series || !ships)
-		superseded := !ships && len(c.Snapshots(r.Series)) == 0 // only an earlier timeline is left
-		if r.Exists() && store.Data != id && !harmless && !superseded {
-			return fmt.Sprintf("the backups of another store, %s (origin: %s)", r.Series, r.Origin()), nil
-		}
+	if r := c.OtherStore(writer, id); r.Exists() {
+		return fmt.Sprintf("the backups of another store, %s (origin: %s)", r.Series, r.Origin()), nil
 	}
 	return "", nil
 }

@@ -40,7 +40,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 }
 
 // load completes the command line from the installed service, the variables and the configuration file.
-func (s *serverSettings) load(cmd *cobra.Command, environ []string) (err error) {
+func (s *serverSettings) load(cmd cli.Caller, environ []string) (err error) {
 	s.Flags.VisitAll(func(f *pflag.Flag) {
 		if value := cli.FlagText(f); f.Changed && drivers.HasSecret(value) {
 			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`

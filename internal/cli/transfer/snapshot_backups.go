@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
-	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/waiting"
@@ -62,13 +61,13 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 	switch {
 	case err != nil && (selects || !errors.Is(err, cli.ErrUnlisted)):
 		return found, cli.Location{}, err
-	case found.log != nil:
+	case found.Log != nil:
 		return found, cli.Location{Address: text}, nil
-	case len(found.files) > 0 && q.Revision == 0 && q.Timeline == 0:
-		if text, err = found.newestSnapshot(q.At); err != nil {
+	case len(found.Files) > 0 && q.Revision == 0 && q.Timeline == 0:
+		if text, err = found.newestSnapshot(ctx, q.At); err != nil {
 			return found, cli.Location{}, err
 		}
-	case len(found.files) > 0:
+	case len(found.Files) > 0:
 		return found, cli.Location{}, config.Usagef("%s has only snapshots, so --revision and --timeline do not apply: use --at, or name one snapshot", text)
 	case selects:
 		return found, cli.Location{}, config.Usagef("%s is not a continuous backup, so --at, --revision and --timeline cannot select a state: check the path or prefix", text)
@@ -82,40 +81,38 @@ func locate(ctx context.Context, cmd *cobra.Command, text string, q continuous.Q
 }
 
 // newestSnapshot returns the path or URL of the newest scheduled snapshot that is not after at, which may be zero.
-func (c catalog) newestSnapshot(at time.Time) (string, error) {
-	pathOf := func(s inventory.Snapshot) string { return strings.TrimPrefix(c.files[s], "file://") }
-	newest, rival := c.Inventory.Until(at).Newest()
-	if only := c.Choose(lineage.Writer{}); rival.ID != "" && only.Seq > 0 && len(only.Rivals) == 0 { // one store, before and after a restore
-		newest, rival = c.Snapshot(only.Record, at)
-	}
-	switch {
-	case newest.ID == "":
+// It is for locations without a continuous backup.
+func (c catalog) newestSnapshot(ctx context.Context, at time.Time) (string, error) {
+	pathOf := func(file string) string { return strings.TrimPrefix(file, "file://") }
+	picked, err := c.Pick(ctx, restore.Request{Query: continuous.Query{At: at}, AnyStore: true})
+	switch two, hasRival := errors.AsType[*restore.RivalError](err); {
+	case errors.Is(err, restore.ErrTooEarly):
 		return "", fmt.Errorf("there is no snapshot from %s or earlier", at.Format(time.RFC3339))
-	case rival.ID == "":
-		return pathOf(newest), nil
-	case rival.ID != newest.ID:
+	case !hasRival:
+		return pathOf(picked.File), err
+	case two.Rival.ID != two.Newest.ID:
 		return "", config.Usagef("there are snapshots of different data, with the IDs %s and %s: name one snapshot",
-			min(newest.ID, rival.ID), max(newest.ID, rival.ID))
+			min(two.Newest.ID, two.Rival.ID), max(two.Newest.ID, two.Rival.ID))
 	default:
 		return "", config.Usagef("%s has the highest revision, but %s was made later, as after --force-new-cluster or a change of the clock: name one snapshot",
-			pathOf(newest), pathOf(rival))
+			pathOf(two.NewestFile), pathOf(two.RivalFile))
 	}
 }
 
 // readContinuous returns the selected state.
-func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (restore.Source, error) {
+func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, c catalog, to cli.Location) (restore.Source, error) {
 	defer waiting.For(ctx, "reading the backup: it is large, or its storage is slow").End()
 	r.query.Aside = to.TempDir()
-	src, err := r.Backup.Read(ctx, r.query)
+	picked, err := c.Pick(ctx, restore.Request{Query: r.query, PreferLog: true})
 	if err != nil {
 		return restore.Source{}, fmt.Errorf("nothing was changed: %w", err)
 	}
-	r.Backup.WarnOfSnapshots(src)
+	src := picked.State
 	for _, warning := range src.Warnings {
 		cli.Warnf(cmd, "%s", warning)
 	}
 	cli.Printf(cmd, "selected timeline %d, revision %d, from %s", src.Timeline, src.State().Revision, src.Time.Format(time.RFC3339))
-	return restore.FromLog(src, from.Address, r.Known), nil
+	return restore.FromLog(src, c.LogAt, c.Catalog), nil
 }
 
 // noteOrigin names the origin of a backup, if that is recorded.

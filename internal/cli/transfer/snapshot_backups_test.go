@@ -24,10 +24,10 @@ func TestNewestSnapshotOfTwoHistories(t *testing.T) {
 	testaid.Must(t, errors.Join(os.WriteFile(dir+before, nil, 0o600), os.WriteFile(dir+after, nil, 0o600)))
 	c, err := findBackups(t.Context(), new(cobra.Command), dir)
 	testaid.Must(t, err)
-	if got, err := c.newestSnapshot(time.Time{}); err == nil || !strings.Contains(err.Error(), after+" was made later") {
+	if got, err := c.newestSnapshot(t.Context(), time.Time{}); err == nil || !strings.Contains(err.Error(), after+" was made later") {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if got, err := c.newestSnapshot(time.Date(2020, 1, 2, 0, 0, 0, 0, time.UTC)); got != dir+before {
+	if got, err := c.newestSnapshot(t.Context(), time.Date(2020, 1, 2, 0, 0, 0, 0, time.UTC)); got != dir+before {
 		t.Errorf("before the fork: got %q, %v", got, err)
 	}
 }

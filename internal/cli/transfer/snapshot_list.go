@@ -43,9 +43,9 @@ func newList(environ []string) *cobra.Command {
 		switch {
 		case len(c.locations) == 0 && s.data.Kind == cli.KindNone:
 			return cmp.Or(err, errNoSettings)
-		case c.empty() && len(args) > 0:
+		case c.IsEmpty() && len(args) > 0:
 			return cmp.Or(err, advice.Hint(c.errEmpty(), ". To search subdirectories, add --recursive"))
-		case c.empty():
+		case c.IsEmpty():
 			return cmp.Or(err, c.errEmpty())
 		}
 		rows, listErr := c.rows(ctx)
@@ -73,11 +73,11 @@ type backupRow struct {
 func (c catalog) rows(ctx context.Context) (rows []backupRow, err error) {
 	rows = []backupRow{}
 	for _, s := range c.Inventory.Snapshots {
-		rows = append(rows, backupRow{Kind: "snapshot", Time: s.Time, Revision: s.Revision, Source: c.files[s], Origin: c.Of(s.ID).Origin()})
+		rows = append(rows, backupRow{Kind: "snapshot", Time: s.Time, Revision: s.Revision, Source: c.Files[s], Origin: c.Of(s.ID).Origin()})
 	}
 	var timelines []continuous.Timeline
-	if c.log != nil {
-		timelines, err = c.log.Status(ctx)
+	if c.Log != nil {
+		timelines, err = c.Log.Status(ctx)
 	}
 	for _, t := range timelines {
 		if t.Problem != "" {
@@ -85,7 +85,7 @@ func (c catalog) rows(ctx context.Context) (rows []backupRow, err error) {
 		}
 		if t.Restorable() {
 			rows = append(rows, backupRow{
-				Kind: "continuous", Time: t.Newest.Time, Revision: t.Newest.Revision, Source: c.logAt, Origin: c.Of(t.Series()).Origin(),
+				Kind: "continuous", Time: t.Newest.Time, Revision: t.Newest.Revision, Source: c.LogAt, Origin: c.Of(t.Series()).Origin(),
 				Timeline: t.Number, OldestTime: t.Oldest.Time, OldestRevision: t.Oldest.Revision,
 			})
 		}

@@ -119,8 +119,8 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 	if err != nil {
 		return err
 	}
-	found.learn(lineage.Load(to.Directory()))
-	r.Backup, r.Known, r.Writer = found.log, found.Catalog, writerOf(r.data, to)
+	found.Learn(lineage.Load(to.Directory()))
+	r.Backup, r.Known, r.Writer = found.Log, found.Catalog, writerOf(r.data, to)
 	refused := r.checkTarget(ctx, cmd, to) // before reading the file, which may be large
 	if refused != nil && !r.DryRun {
 		return refused
@@ -129,7 +129,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 		r.old = inspectReplaced(ctx, cmd, to)
 		r.Replaced = r.old.Revision
 	}
-	src, err := r.open(ctx, cmd, from, to)
+	src, err := r.open(ctx, cmd, found, from, to)
 	if err != nil {
 		return err
 	}
@@ -244,9 +244,9 @@ func (r *restoreCommand) warnOfRevision(ctx context.Context, cmd *cobra.Command,
 }
 
 // open opens and verifies the data.
-func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, from, to cli.Location) (restore.Source, error) {
+func (r *restoreCommand) open(ctx context.Context, cmd *cobra.Command, found catalog, from, to cli.Location) (restore.Source, error) {
 	if r.Backup != nil {
-		return r.readContinuous(ctx, cmd, from, to)
+		return r.readContinuous(ctx, cmd, found, to)
 	}
 	file, err := openSnapshot(ctx, cmd, from, to, r.skipHashCheck)
 	return restore.FromFile(file, from.Address, r.Known), err

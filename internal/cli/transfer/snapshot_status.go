@@ -59,8 +59,8 @@ func newStatus(environ []string) *cobra.Command {
 			if n := len(found.Timelines); n > 0 {
 				noteOrigin(cmd, found.Of(found.Timelines[n-1].Series))
 			}
-			if found.log != nil {
-				return printTimelines(ctx, cmd, found.log, format)
+			if found.Log != nil {
+				return printTimelines(ctx, cmd, found.Log, format)
 			}
 			if err != nil {
 				return err
@@ -80,8 +80,8 @@ func newStatus(environ []string) *cobra.Command {
 
 // readStatus reads file, or the newest of the snapshots in it.
 func readStatus(ctx context.Context, cmd *cobra.Command, file string, found catalog) (s *fileStatus, err error) {
-	if len(found.files) > 0 {
-		if file, err = found.newestSnapshot(time.Time{}); err != nil {
+	if len(found.Files) > 0 {
+		if file, err = found.newestSnapshot(ctx, time.Time{}); err != nil {
 			return nil, err
 		}
 		cli.Notef(cmd, "the newest snapshot is %s", file)

@@ -1,0 +1,112 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
+)
+
+// Request selects a state among backups.
+type Request struct {
+	continuous.Query
+	Store    lineage.Record // from Catalog.Choose
+	AnyStore bool           // the only store that has snapshots, in place of Store
+	Writer   lineage.Writer
+
+	// PreferLog takes the continuous backup, if there is one, and only warns of a newer snapshot.
+	PreferLog bool
+}
+
+// IsExact reports whether only a continuous backup can have the state.
+func (r Request) IsExact() bool { return r.Revision != 0 || r.Timeline != 0 }
+
+// Picked is a state of the continuous backup, or else a snapshot.
+type Picked struct {
+	State   *continuous.Source
+	File    string
+	Ignored lineage.Timeline // the last timeline, if it was passed over as another store's; also set with an error
+}
+
+// The reasons why no backup fits a request.
+var (
+	ErrNeedsLog = errors.New("--revision and --timeline need a continuous backup")
+	ErrTooEarly = errors.New("no backup has data from that time or earlier")
+)
+
+// RivalError means that only the operator can choose between two snapshots.
+type RivalError struct {
+	Newest, Rival         inventory.Snapshot
+	NewestFile, RivalFile string
+}
+
+func (e *RivalError) Error() string {
+	return fmt.Sprintf("%s has the highest revision, but %s was made later", e.NewestFile, e.RivalFile)
+}
+
+// Pick returns the newer of a store's snapshot and continuous backup. If that one is unusable,
+// the operator must name another, since it would lose more.
+func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
+	if b.Log != nil && r.PreferLog {
+		if p.State, err = b.Log.Read(ctx, r.Query); err == nil {
+			b.Log.WarnOfSnapshots(p.State)
+		}
+		return p, err
+	}
+	p, err = b.readLog(ctx, r)
+	if err != nil && (r.IsExact() || !errors.Is(err, continuous.ErrOutside)) {
+		return p, err
+	}
+	best, rival := b.newestSnapshot(r)
+	if state := p.State; state != nil {
+		if r.IsExact() || rival.ID != "" || best.Revision <= state.State().Revision || best.Time.Before(state.Time) {
+			return p, nil
+		}
+		_ = state.Close() // a temporary file
+		p.State = nil
+	}
+	switch {
+	case r.IsExact():
+		return p, ErrNeedsLog
+	case rival.ID != "":
+		return p, &RivalError{Newest: best, Rival: rival, NewestFile: b.Files[best], RivalFile: b.Files[rival]}
+	case best.ID == "":
+		return p, ErrTooEarly
+	}
+	p.File = b.Files[best]
+	return p, nil
+}
+
+// readLog returns no state if the continuous backup has nothing of the store.
+func (b *Backups) readLog(ctx context.Context, r Request) (p Picked, err error) {
+	if b.Log == nil {
+		return p, nil
+	}
+	own, last := b.TimelineOf(r.Store)
+	if !last && r.Store.Exists() && len(b.Timelines) > 0 && !r.IsExact() {
+		other := b.Timelines[len(b.Timelines)-1]
+		if r.At.IsZero() || b.Relation(r.Writer, other.Series) != lineage.Own {
+			p.Ignored = other
+			if own.Number == 0 {
+				return p, nil
+			}
+			r.Timeline = own.Number
+		}
+	}
+	p.State, err = b.Log.Read(ctx, r.Query)
+	return p, err
+}
+
+func (b *Backups) newestSnapshot(r Request) (newest, rival inventory.Snapshot) {
+	if !r.AnyStore {
+		return b.Snapshot(r.Store, r.At)
+	}
+	newest, rival = b.Inventory.Until(r.At).Newest()
+	if only := b.Choose(lineage.Writer{}); rival.ID != "" && only.Seq > 0 && len(only.Rivals) == 0 { // one store, before and after a restore
+		return b.Snapshot(only.Record, r.At)
+	}
+	return newest, rival
+}
