@@ -402,7 +402,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		if !b.sleep(ctx, pause) {
 			return
 		}
-		pause = min(2*pause, maxPause)
+		pause = jobs.Backoff{First: b.opt.FirstPause, Last: maxPause}.After(pause)
 	}
 }
 

@@ -77,11 +77,9 @@ const reopenPatience = 5 * time.Second
 
 // The pauses between the tries to open the data again. The first try is made
 // at once, unless the generation before has not lasted for steadyTime.
-const (
-	firstReopenPause = 100 * time.Millisecond
-	lastReopenPause  = 5 * time.Second
-	steadyTime       = time.Minute
-)
+var reopenBackoff = jobs.Backoff{First: 100 * time.Millisecond, Last: 5 * time.Second}
+
+const steadyTime = time.Minute
 
 // openBackend opens the data, which is locked from then on if it is in a directory.
 func openBackend(ctx context.Context, set *settings) (*backend, error) {
@@ -273,7 +271,7 @@ func (b *backend) reopen(ctx context.Context, g *generation, cause error, wait *
 		if !jobs.Sleep(ctx, *wait) {
 			return nil, nil
 		}
-		*wait = min(max(2**wait, firstReopenPause), lastReopenPause)
+		*wait = reopenBackoff.After(*wait)
 		next, err := b.openAgain(ctx, g)
 		switch {
 		case err == nil:

@@ -56,7 +56,7 @@ func (s *settings) restoreIfEmpty(ctx context.Context) error {
 // awaitBucket repeats a step of --restore-if-empty while its bucket is unreachable, as at a first boot without the WAN.
 func (s *settings) awaitBucket(ctx context.Context, step func() error) error {
 	var limit jobs.Limiter
-	for pause := firstReopenPause; ; pause = min(2*pause, lastReopenPause) {
+	for range reopenBackoff.Attempts(ctx) {
 		err := step()
 		if !objstore.IsUnreachable(err) {
 			return err
@@ -66,10 +66,8 @@ func (s *settings) awaitBucket(ctx context.Context, step func() error) error {
 		if limit.Allow("", time.Minute) {
 			s.Logger.WithError(err).Warn("there is no data, and the backup location is unreachable; trying again")
 		}
-		if !jobs.Sleep(ctx, pause) {
-			return ctx.Err()
-		}
 	}
+	return ctx.Err()
 }
 
 // ship starts the continuous backup of g.

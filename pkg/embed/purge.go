@@ -32,11 +32,9 @@ import (
 )
 
 // The pauses between attempts to carry out a purge.
-const (
-	firstPurgePause = 200 * time.Millisecond
-	lastPurgePause  = 5 * time.Minute
-	lastSavePause   = 15 * time.Second // while only the record is missing, which is cheap to repeat
-)
+var purgeBackoff = jobs.Backoff{First: 200 * time.Millisecond, Last: 5 * time.Minute}
+
+const lastSavePause = 15 * time.Second // while only the record is missing, which is cheap to repeat
 
 // purger keeps the purges of a generation in force, and carries them out. purgeledger.go has the first of these two jobs.
 type purger struct {
@@ -104,7 +102,7 @@ func (p *purger) run(ctx context.Context) {
 		}
 	}
 	var limit jobs.Limiter
-	for pause := firstPurgePause; ; {
+	for pause := purgeBackoff.First; ; {
 		var retry <-chan time.Time
 		if err := p.work(ctx); err != nil {
 			if hasPurges := len(p.backend.purges.known) > 0; hasPurges && ctx.Err() == nil && limit.Allow(err.Error(), time.Hour) {
@@ -113,11 +111,11 @@ func (p *purger) run(ctx context.Context) {
 			if p.state.Unsaved != "" && p.state.Error == "" {
 				pause = min(pause, lastSavePause)
 			}
-			retry, pause = time.After(pause), min(2*pause, lastPurgePause)
+			retry, pause = time.After(pause), purgeBackoff.After(pause)
 		} else {
-			pause = firstPurgePause
+			pause = purgeBackoff.First
 			if p.state.Past.Count > 0 { // the history expires
-				retry = time.After(lastPurgePause)
+				retry = time.After(purgeBackoff.Last)
 			}
 		}
 		p.report.Store(new(p.state))

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // preface is the start of the HTTP/2 connection preface (RFC 9113, 3.4). No
@@ -141,7 +143,7 @@ func (m *Mux) accept(l net.Listener, sorted sniffer) error {
 		case transient(err):
 			// Out of file descriptors, or a client that left the queue:
 			// others must not suffer for long.
-			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+			pause = jobs.Backoff{First: 5 * time.Millisecond, Last: time.Second}.After(pause)
 			m.log.WithError(err).WithField("listener", l.Addr().String()).Warn("cannot accept a connection; trying again")
 			time.Sleep(pause)
 			continue

@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -225,7 +226,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 			if final && failures >= finalTries {
 				return false
 			}
-			pause, wake = min(tick<<min(failures-1, 20), maxPause), nil
+			pause, wake = jobs.Backoff{First: tick, Last: maxPause}.Nth(failures), nil
 		}
 		if final {
 			pause = 20 * time.Millisecond

@@ -125,7 +125,8 @@ func (m *Monitor) Run(ctx context.Context, record Record) {
 		return
 	}
 	var limit jobs.Limiter
-	for pause := firstPause; ; pause = min(2*pause, interval) {
+	backoff := jobs.Backoff{First: firstPause, Last: interval}
+	for pause := backoff.First; ; pause = backoff.After(pause) {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		expected, err := record(bounded, m.Own)
 		cancel()

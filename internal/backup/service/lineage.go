@@ -111,7 +111,7 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 			if failures == 3 { // the backups create a missing directory before that
 				s.Log.WithError(err).WithField("place", in.String()).Warn("cannot record or check the origin of the backups; trying again")
 			}
-			jobs.Sleep(ctx, time.Second<<min(failures, 5))
+			jobs.Sleep(ctx, jobs.Backoff{First: 2 * time.Second, Last: 32 * time.Second}.Nth(failures))
 			continue
 		}
 		failures = 0

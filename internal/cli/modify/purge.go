@@ -168,7 +168,8 @@ func (p *purger) await(ctx context.Context, ask func(context.Context) (*health.R
 	defer waiting.For(ctx, "the servers to erase the values; they continue if you stop this command").End()
 	leaderless := func(n health.Node) bool { return n.State == health.Up && !n.Serving }
 	stable := time.Now()
-	for pause := 50 * time.Millisecond; jobs.Sleep(ctx, pause); pause = min(2*pause, time.Second) {
+	backoff := jobs.Backoff{First: 50 * time.Millisecond, Last: time.Second}
+	for pause := backoff.First; jobs.Sleep(ctx, pause); pause = backoff.After(pause) {
 		report, err := ask(ctx)
 		if err == nil && report.Serving() && !slices.ContainsFunc(report.Nodes, leaderless) {
 			stable = time.Now()

@@ -112,7 +112,7 @@ func (n *Node) Run(ctx context.Context) {
 			n.Log.WithError(err).Warn("the earlier history cannot be copied from another node; trying again")
 		}
 		n.wait(ctx, pause)
-		pause = min(2*pause, lastPause)
+		pause = jobs.Backoff{First: firstPause, Last: lastPause}.After(pause)
 	}
 }
 

@@ -107,7 +107,7 @@ type damagePause struct {
 func (p *peer) pauseAfterDamage(node Snapshots, logger *logrus.Entry) {
 	pause := firstDamagePause
 	if last := p.damaged.Load(); last != nil {
-		pause = min(2*last.length, maxDamagePause)
+		pause = jobs.Backoff{First: firstDamagePause, Last: maxDamagePause}.After(last.length)
 	}
 	p.damaged.Store(&damagePause{time.Now(), pause})
 	logger.Errorf("the snapshot for the node is damaged, so this node's database probably is%s. "+

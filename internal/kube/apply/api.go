@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
@@ -150,19 +151,15 @@ func (r *API) findAnyVersion(ctx context.Context, ref map[string]any) (resource,
 }
 
 // retry calls try until it succeeds, fails for good, or waitTimeout has passed.
-func retry(ctx context.Context, temporary func(error) bool, try func() error) error {
+func retry(ctx context.Context, temporary func(error) bool, try func() error) (err error) {
 	deadline := time.Now().Add(waitTimeout)
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		err := try()
-		if err == nil || !temporary(err) || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return err
+	backoff := jobs.Backoff{First: 20 * time.Millisecond, Last: time.Second}
+	for range backoff.Attempts(ctx) {
+		if err = try(); err == nil || !temporary(err) || time.Now().After(deadline) {
+			break
 		}
 	}
+	return err
 }
 
 // do sends a request, and repeats it while the server sheds load.

@@ -32,13 +32,14 @@ func Patient(ctx context.Context, notify func(message string)) context.Context {
 
 func (s *S3) outlastThrottle(ctx context.Context, try func() error) error {
 	notify, patient := ctx.Value(patientKey{}).(func(*S3))
-	for began, pause := time.Now(), time.Second/4; ; pause = min(2*pause, 10*time.Second) {
+	began := time.Now()
+	backoff := jobs.Backoff{First: time.Second / 4, Last: 10 * time.Second}
+	for range backoff.Attempts(ctx) {
 		err := try()
 		if !patient || !IsThrottled(err) || time.Since(began) > throttleLimit {
 			return err
 		}
-		if notify(s); !jobs.Sleep(ctx, pause) {
-			return ctx.Err()
-		}
+		notify(s)
 	}
+	return ctx.Err()
 }

@@ -12,13 +12,12 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // The pause before a refused login is repeated doubles between these limits.
-const (
-	minLoginPause = 2 * time.Second
-	maxLoginPause = time.Minute
-)
+var loginBackoff = jobs.Backoff{First: 2 * time.Second, Last: time.Minute}
 
 // maxLoginDelay is how long a login waits for a refusal that MySQL's connection_control delays.
 const maxLoginDelay = time.Minute
@@ -121,7 +120,7 @@ func (l *logins) note(cfg *mysql.Config, err error) {
 		if l.refused == nil {
 			l.refused = make(map[string]*refusal)
 		}
-		l.refused[cfg.Addr] = &refusal{cfg: cfg, err: err, pause: minLoginPause, tried: time.Now()}
+		l.refused[cfg.Addr] = &refusal{cfg: cfg, err: err, pause: loginBackoff.First, tried: time.Now()}
 	case !late:
 		delete(l.refused, cfg.Addr)
 	}
@@ -138,6 +137,6 @@ func (l *logins) admit(cfg *mysql.Config) error {
 	if time.Since(r.tried) < r.pause {
 		return r.err
 	}
-	r.tried, r.pause = time.Now(), min(2*r.pause, maxLoginPause)
+	r.tried, r.pause = time.Now(), loginBackoff.After(r.pause)
 	return nil
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
-// Pauses between the attempts of a call.
-const (
-	minBackoff = 5 * time.Millisecond
-	LastPause  = 250 * time.Millisecond
-)
+// LastPause is the longest pause between the attempts of a call.
+const LastPause = 250 * time.Millisecond
+
+var backoff = jobs.Backoff{First: 5 * time.Millisecond, Last: LastPause}
 
 // LateError means that the time for a call is over. It does not unwrap to its cause,
 // since a deadline in the cause would look like the caller's.
@@ -25,7 +26,7 @@ func Try(parent context.Context, timeout time.Duration, check func() error, fn f
 	ctx, cancel := context.WithTimeout(parent, timeout)
 	defer cancel()
 	var cause error // of the last attempt that the timeout did not interrupt
-	for pause := minBackoff; ; pause = min(2*pause, LastPause) {
+	for range backoff.Attempts(ctx) {
 		if err := errors.Join(check(), parent.Err()); err != nil {
 			return err
 		}
@@ -36,13 +37,9 @@ func Try(parent context.Context, timeout time.Duration, check func() error, fn f
 		if ctx.Err() == nil || cause == nil {
 			cause = err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			if parent.Err() != nil {
-				return parent.Err()
-			}
-			return &LateError{cause}
-		}
 	}
+	if parent.Err() != nil {
+		return parent.Err()
+	}
+	return &LateError{cause}
 }
