@@ -81,6 +81,14 @@ type Blobs interface {
 	Lock(ctx context.Context) (unlock func())
 }
 
+// SharedBlobs are kept in a database that several servers write to.
+type SharedBlobs interface {
+	Blobs
+
+	// Revision returns the newest revision that any server may have written.
+	Revision(ctx context.Context) (int64, error)
+}
+
 // ErrDropped: a segment is not there any more.
 var ErrDropped = errors.New("the oldest history was dropped while it was read: try again")
 

@@ -100,9 +100,7 @@ func (a *Archive) look(ctx context.Context) (contents, error) {
 // dump without the history's table. The loaded revision cannot show this: other servers write too.
 func (a *Archive) dropReplaced(ctx context.Context, c *contents) error {
 	through := c.newest().through
-	database, ok := a.blobs.(interface {
-		Revision(ctx context.Context) (int64, error)
-	})
+	database, ok := a.blobs.(SharedBlobs)
 	if !ok || through <= a.opened.Revision {
 		return nil
 	}

@@ -50,7 +50,7 @@ type HistorySQL struct {
 	Slices string
 }
 
-var _ archive.Blobs = (*History)(nil)
+var _ archive.SharedBlobs = (*History)(nil)
 
 // lockTimeout is how long a server waits while another one keeps what a compaction frees.
 const lockTimeout = time.Minute
