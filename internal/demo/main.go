@@ -98,10 +98,11 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	bin, config, settings := filepath.Dir(self), filepath.Join(dir, "kubeconfig"), filepath.Join(dir, "env")
-	if err := errors.Join(
-		os.WriteFile(config, fmt.Appendf(nil, kubeconfig, api.URL), 0o600),
-		os.WriteFile(settings, fmt.Appendf(nil, shellSettings, shellquote.Word(bin), shellquote.Word(config), endpoint), 0o600),
-	); err != nil {
+	if err := os.WriteFile(config, fmt.Appendf(nil, kubeconfig, api.URL), 0o600); err != nil {
+		return err
+	}
+	script := fmt.Appendf(nil, shellSettings, shellquote.Word(bin), shellquote.Word(config), endpoint)
+	if err := os.WriteFile(settings, script, 0o600); err != nil {
 		return err
 	}
 	return serveWeb(ctx, filepath.Join(bin, "keelson"), endpoint, func(address string) {

@@ -50,8 +50,9 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	}
 	if why != "" {
 		// A supervisor would retry until the others happen to be down.
+		markErr := durable.Write(used, nil)
 		return errors.Join(fmt.Errorf("%w: refused, because %s. From now on this node ignores the flag while %s exists",
-			driver.ErrConfig, why, used), durable.Write(used, nil))
+			driver.ErrConfig, why, used), markErr)
 	}
 	if other := found.names(probeOtherHistory); other != "" { // the flag stays usable, for when they are stopped
 		return fmt.Errorf(`%w: refused, because this node and these running nodes have different histories, probably because one side started with empty data directories: %s. If this node has the data to keep, stop those nodes, move their data directories aside, and start this node with the flag again. Otherwise remove the flag now. See "Nodes that started empty" in docs/cluster-recovery.md`,

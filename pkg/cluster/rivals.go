@@ -130,7 +130,11 @@ func (n *Node) giveWay(what string) error {
 	n.claiming.Lock()
 	defer n.claiming.Unlock()
 	path := filepath.Join(n.dir, layout.Claimed)
-	return errors.Join(n.errClaimed(what), os.MkdirAll(filepath.Dir(path), 0o700), durable.Write(path, []byte(what)))
+	err := os.MkdirAll(filepath.Dir(path), 0o700)
+	if err == nil {
+		err = durable.Write(path, []byte(what))
+	}
+	return errors.Join(n.errClaimed(what), err)
 }
 
 func (n *Node) errClaimed(what string) error {

@@ -98,7 +98,13 @@ func (t *target) forget() error {
 	if t.cluster != nil {
 		mark = layout.Restoring.Write
 	}
-	return errors.Join(mark(t.dir), raftlog.Forget(t.dir), archive.Forget(t.dir))
+	if err := mark(t.dir); err != nil {
+		return err
+	}
+	if err := raftlog.Forget(t.dir); err != nil {
+		return err
+	}
+	return archive.Forget(t.dir)
 }
 
 // explain turns an error of the driver into one of package datalog, or says that the

@@ -75,7 +75,10 @@ func (s *settings) importEtcd(ctx context.Context, unfinished string) (err error
 		return err
 	}
 	s.Logger.WithField("etcd", s.etcd).Info("importing the data of an etcd")
-	if err := errors.Join(os.MkdirAll(s.DataDir, 0o700), durable.Write(unfinished, nil)); err != nil {
+	if err := os.MkdirAll(s.DataDir, 0o700); err != nil {
+		return err
+	}
+	if err := durable.Write(unfinished, nil); err != nil {
 		return err
 	}
 	copied, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), src, nil)

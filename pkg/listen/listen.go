@@ -119,7 +119,10 @@ func makeDir(dir string, gid int) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil || gid < 0 {
 		return err
 	}
-	return errors.Join(os.Lchown(dir, -1, gid), os.Chmod(dir, 0o750))
+	if err := os.Lchown(dir, -1, gid); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o750)
 }
 
 // restrictBeforeBind makes Linux create the socket's file with mode 0600, so

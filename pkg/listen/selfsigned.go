@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"errors"
 	"math/big"
 	"net"
 	"os"
@@ -56,9 +55,13 @@ func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error
 	if err != nil {
 		return "", "", err
 	}
-	return cert, key, errors.Join(os.MkdirAll(dir, 0o700),
-		durable.Write(key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: secret})),
-		durable.Write(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", "", err
+	}
+	if err := durable.Write(key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: secret})); err != nil {
+		return "", "", err
+	}
+	return cert, key, durable.Write(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
 // subjectAltNames returns the names and addresses by which local and remote clients reach

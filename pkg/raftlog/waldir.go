@@ -307,14 +307,20 @@ func makeWAL(dir string, metadata []byte) error {
 		return err
 	}
 	next := at + ".next"
-	if err := errors.Join(first.write(dir), os.RemoveAll(next)); err != nil {
+	if err := first.write(dir); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(next); err != nil {
 		return err
 	}
 	w, err := createWAL(next, metadata)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(w.Close(), first.write(next)); err != nil {
+	if err := w.Close(); err != nil {
+		return err
+	}
+	if err := first.write(next); err != nil {
 		return err
 	}
 	return errors.Join(os.Rename(next, at), durable.Sync(filepath.Dir(at)))

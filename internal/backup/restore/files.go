@@ -49,7 +49,13 @@ func MakeDirectory(dir, userName string) error {
 	uid, _ := strconv.Atoi(account.Uid) // they are numbers on Unix
 	gid, _ := strconv.Atoi(account.Gid)
 	parent := filepath.Dir(dir)
-	return errors.Join(os.MkdirAll(parent, 0o755), os.MkdirAll(dir, 0o700), os.Chown(dir, uid, gid), durable.Sync(parent))
+	if err := os.MkdirAll(parent, 0o755); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return errors.Join(os.Chown(dir, uid, gid), durable.Sync(parent))
 }
 
 // GiveToOwner gives what root has written to the owner of the data directory, whose server could

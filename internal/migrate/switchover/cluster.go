@@ -178,7 +178,8 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 		c.Stage = stageDecided
 		return failure, c.record(false, true)
 	}
-	failure = cmp.Or(failure, c.systemctl(lasting, "start --no-block keelson"))
+	startErr := c.systemctl(lasting, "start --no-block keelson") // also after a failure, since keelson holds the outcome
+	failure = cmp.Or(failure, startErr)
 	began, told := time.Now(), false
 	err := repeat(lasting, c.Timeout+2*answerTimeout, pollInterval, "a majority of keelson's nodes", func() error {
 		v, err := c.observe(lasting)

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"errors"
 	"os"
 	"strings"
 )
@@ -22,7 +21,10 @@ func (u unit) dropIn() string { return "/etc/systemd/system/" + u.name + ".servi
 
 // extend writes the drop-in file. systemd warns of private ones.
 func (u unit) extend(lines string) error {
-	return errors.Join(write(u.Root+u.dropIn(), "[Unit]\n"+lines+"\n"), os.Chmod(u.Root+u.dropIn(), 0o644))
+	if err := write(u.Root+u.dropIn(), "[Unit]\n"+lines+"\n"); err != nil {
+		return err
+	}
+	return os.Chmod(u.Root+u.dropIn(), 0o644)
 }
 
 func (u unit) isHeld() bool {

@@ -366,7 +366,10 @@ func (f *file) replace(ctx context.Context, log *logrus.Entry, old *table, s fil
 	}
 	revision := f.replacedRevision(ctx, log, old, s.table, s.hasData && opt.Source != nil)
 	part := f.path + newSuffix
-	if err := errors.Join(os.RemoveAll(part), os.RemoveAll(part+"-journal"), os.WriteFile(part, nil, 0o600)); err != nil {
+	if err := errors.Join(os.RemoveAll(part), os.RemoveAll(part+"-journal")); err != nil {
+		return "", err
+	}
+	if err := os.WriteFile(part, nil, 0o600); err != nil {
 		return "", err
 	}
 	t, err := openTable(part)

@@ -2,7 +2,6 @@ package tenant
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -64,7 +63,10 @@ func (s Server) Restore(ctx context.Context, name string, src snapshot.Source, o
 		return Changes{}, err
 	}
 	if t.mark(restoring) != noMove && t.mark(arriving) != noMove {
-		if err := errors.Join(t.allow(), l.keepEmpty(ctx, t, opt.Force)); err != nil {
+		if err := t.allow(); err != nil {
+			return Changes{}, err
+		}
+		if err := l.keepEmpty(ctx, t, opt.Force); err != nil {
 			return Changes{}, err
 		}
 	}

@@ -86,7 +86,10 @@ const tempName = ".keelson-upload-%d-"
 
 // Create implements Bucket. Unlike a rename, a link never replaces a file.
 func (d Directory) Create(ctx context.Context, name string, data []byte) error {
-	if err := errors.Join(ctx.Err(), os.MkdirAll(string(d), 0o700)); err != nil {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return durable.Explain(err, string(d))
 	}
 	return Existing{d}.Create(ctx, name, data)

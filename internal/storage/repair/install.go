@@ -74,7 +74,10 @@ func (o owner) write(path, text string) error {
 
 // adopt gives a file the database's owner and mode, and makes it durable.
 func (o owner) adopt(path string) error {
-	return errors.Join(os.Chmod(path, o.mode), o.give(path), durable.Sync(path))
+	if err := os.Chmod(path, o.mode); err != nil {
+		return err
+	}
+	return errors.Join(o.give(path), durable.Sync(path))
 }
 
 // mkdir creates a directory that the owner can remove if this process is killed.

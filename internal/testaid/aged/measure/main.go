@@ -65,7 +65,10 @@ func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err er
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &s) == nil && time.Since(s.End) < 5*time.Hour {
 		return s, nil
 	}
-	if err := errors.Join(os.RemoveAll(b.dir), os.MkdirAll(b.dir, 0o700)); err != nil {
+	if err := os.RemoveAll(b.dir); err != nil {
+		return s, err
+	}
+	if err := os.MkdirAll(b.dir, 0o700); err != nil {
 		return s, err
 	}
 	cfg, size := embed.DefaultConfig(), aged.Day
@@ -76,7 +79,10 @@ func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err er
 		return s, err
 	}
 	text, err := json.Marshal(s)
-	return s, errors.Join(err, os.WriteFile(file, text, 0o600))
+	if err != nil {
+		return s, err
+	}
+	return s, os.WriteFile(file, text, 0o600)
 }
 
 func (b bench) run(ctx context.Context, versions, rounds int) error {
