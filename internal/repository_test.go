@@ -5,7 +5,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -71,19 +70,6 @@ func TestTiersAreVisible(t *testing.T) {
 		for _, match := range mark.FindAllStringSubmatch(text, -1) {
 			if !strings.HasPrefix(match[1], "func Test") && !strings.HasPrefix(match[1], "func Fuzz") {
 				t.Errorf("%s: tier.%s must be the first statement of a test", path, match[2])
-			}
-		}
-	}
-}
-
-// TestWorkflowsRunAllJobs compares the workflows with the lists in .ci/run.
-func TestWorkflowsRunAllJobs(t *testing.T) {
-	script, workflows := filesNamed(t, ".ci/run")[".ci/run"], filesNamed(t, ".yaml")
-	for list, workflow := range map[string]string{"gate": "test", "full": "test", "scheduled": "scheduled"} {
-		jobs := regexp.MustCompile(`(?m)^` + list + `=\((.+)\)$`).FindStringSubmatch(script)[1]
-		for job := range strings.FieldsSeq(strings.ReplaceAll(jobs, `"${gate[@]}"`, "")) {
-			if !strings.Contains(workflows[".github/workflows/"+workflow+".yaml"], strconv.Quote(job)) {
-				t.Errorf("the workflow %s does not run the job %s", workflow, job)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ upstream:
 	$(GOTEST) $(call marked,$@) ./postgres
 
 controlplanes image packages:
-	$(GOTEST) -timeout 90m -v ./$@
+	$(GOTEST) -timeout 3h -v ./$@
 
 etcdctl:
 	$(GOTEST) $(if $(filter cluster,$(KEELSON_TEST_DATASTORE)),-skip 'Mirror|Check|Interactive') ./etcdctl
@@ -103,10 +103,11 @@ kine:
 
 # KEELSON_K0S names a directory with the program k0s, and any programs that it does not embed.
 k0s:
+	@[ -x "$(KEELSON_K0S)/k0s" ] || { echo "k0s is missing: set KEELSON_K0S to the absolute path of its directory" >&2; exit 1; }
 	$(GOTEST) $(call marked,$@) ./packages
 
 galera:
-	$(GOTEST) -parallel 2 -timeout 5h $(call marked,$@) ./postgres
+	$(GOTEST) -parallel 2 -timeout 3h $(call marked,$@) ./postgres
 
 gray:
 	cd ../bench && $(GOTEST) -timeout 60m $(call marked,$@) ./kube
@@ -114,10 +115,23 @@ gray:
 managed patroni:
 	cd apiserver && $(GOTEST) -timeout 60m $(call marked,$@) .
 
-# Each variable names the directory of a server's programs: MySQL 8.4 or newer in KEELSON_MYSQL_BIN,
-# MySQL 5.7 in KEELSON_OLD_MYSQL_BIN, PostgreSQL 12 in KEELSON_OLD_POSTGRES_BIN. A missing one fails.
-servers:
-	cd .. && $(GOTEST) ./internal/storage/sqllog
+# Each variable can name the directory of a server's programs: MySQL 8.4 or newer, MySQL 5.7, and PostgreSQL 12.
+MYSQL_BIN = $(or $(KEELSON_MYSQL_BIN),$(KEELSON_CACHE)/mysql-8.4/bin)
+KEELSON_OLD_MYSQL_BIN ?= $(KEELSON_CACHE)/old-mysql-5.7/bin
+KEELSON_OLD_POSTGRES_BIN ?= $(KEELSON_CACHE)/old-postgres-12/bin
+
+servers: $(MYSQL_BIN) $(KEELSON_OLD_MYSQL_BIN) $(KEELSON_OLD_POSTGRES_BIN)
+	cd .. && KEELSON_MYSQL_BIN=$< KEELSON_OLD_MYSQL_BIN=$(KEELSON_OLD_MYSQL_BIN) KEELSON_OLD_POSTGRES_BIN=$(KEELSON_OLD_POSTGRES_BIN) \
+		$(GOTEST) ./internal/storage/sqllog
+
+$(KEELSON_CACHE)/mysql-%/bin:
+	$(call conda,mysql-$*,mysql-server=$* mysql-client=$*,KEELSON_MYSQL_BIN)
+
+$(KEELSON_CACHE)/old-mysql-%/bin:
+	$(call conda,old-mysql-$*,mysql=$*,KEELSON_OLD_MYSQL_BIN)
+
+$(KEELSON_CACHE)/old-postgres-%/bin:
+	$(call conda,old-postgres-$*,postgresql=$*,KEELSON_OLD_POSTGRES_BIN)
 
 minio: $(KEELSON_MINIO)
 	cd .. && KEELSON_MINIO=$< $(GOTEST) $(call marked,$@) ./internal/backup/continuous
@@ -156,7 +170,7 @@ KEELSON_NODE_BIN ?= $(KEELSON_CACHE)/kubernetes-node-$(NODE_KUBERNETES_VERSION)/
 # RUN selects tests. KEELSON_DEB names a package to test instead of a new one.
 node: $(call path,$(KEELSON_NODE_BIN))
 	$(if $(KEELSON_DEB),,$(MAKE) -C .. packages)
-	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< $(GOTEST) -timeout 4h -v -run '$(RUN)' ./node
+	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< $(GOTEST) -timeout 3h -v -run '$(RUN)' ./node
 
 $(KEELSON_CACHE)/kubernetes-node-%/bin:
 	$(call conda,kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)

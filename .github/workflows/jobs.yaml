@@ -9,7 +9,7 @@ jobs:
   run:
     name: ${{ matrix.job }}
     runs-on: ubuntu-24.04 # 26.04 lacks qemu-user-static
-    timeout-minutes: 90
+    timeout-minutes: 240 # above the limits in test/Makefile, so that a test that hangs prints its stacks
     strategy:
       fail-fast: false
       matrix:
@@ -23,9 +23,18 @@ jobs:
         with:
           path: ~/.cache/keelson/bin
           key: tools-${{ matrix.job }}-${{ hashFiles('test/harness/tools.go', 'test/harness/kube.go', 'Makefile') }}
-      - uses: mamba-org/setup-micromamba@v2 # for the linter, MinIO, helm, Argo CD and older releases of Kubernetes
+      - uses: mamba-org/setup-micromamba@v2 # for the linter, MinIO, helm, Argo CD, MySQL, and older releases of servers
         with: {init-shell: none}
-      - run: sudo --preserve-env=HOME env "PATH=$PATH" .ci/run "$JOB"
+      - if: matrix.job == 'k0s'
+        run: |
+          mkdir "$RUNNER_TEMP/k0s"
+          gh release download "$VERSION" --repo k0sproject/k0s --pattern "k0s-$VERSION-amd64" --output "$RUNNER_TEMP/k0s/k0s"
+          chmod +x "$RUNNER_TEMP/k0s/k0s"
+          echo "KEELSON_K0S=$RUNNER_TEMP/k0s" >>"$GITHUB_ENV"
+        env:
+          GH_TOKEN: ${{ github.token }}
+          VERSION: v1.34.1+k0s.0
+      - run: sudo --preserve-env=HOME,KEELSON_K0S env "PATH=$PATH" .ci/run "$JOB"
         env:
           JOB: ${{ matrix.job }}
       - uses: actions/upload-artifact@v4

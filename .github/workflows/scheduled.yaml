@@ -3,9 +3,12 @@ name: scheduled
 on:
   schedule: [{cron: "17 3 * * *"}]
   workflow_dispatch:
+  workflow_call:
 permissions: {contents: read}
 jobs:
   test:
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["upstream", "kubernetes", "releases", "managed", "galera", "minio", "helm", "kine", "image", "packages", "node", "noise", "patroni", "argocd", "controlplanes", "browser", "gray"]'
+      jobs: >-
+        ["upstream", "kubernetes", "releases", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
+        "k0s", "node", "noise", "patroni", "argocd", "controlplanes", "browser", "gray"]
