@@ -21,8 +21,8 @@ type Opened struct {
 	// revision would have left.
 	Intact func(revision int64) bool
 
-	// Jumps are where the log still shows that the revision was raised. Previous is the compact
-	// revision before the first of them, or 0.
+	// Jumps are where the log still shows that the revision was raised. Previous is the oldest
+	// compact revision since which the log has deleted no version, or 0.
 	Jumps    []pack.Gap
 	Previous int64
 
@@ -124,7 +124,8 @@ func (a *Archive) compare(c contents, data Opened) {
 	why := ""
 	switch {
 	case len(c.segments) == 0:
-		if (len(data.Jumps) > 0 || !data.Done) && data.Intact(data.Previous) { // a jump or a crash has preceded the first segment
+		// A jump or a crash may have preceded the first segment.
+		if data.Previous < data.Compacted && data.Intact != nil && data.Intact(data.Previous) {
 			a.base = data.Previous
 		}
 	case newest.through > data.Revision && !a.opt.Replicated && !a.opt.Shared:

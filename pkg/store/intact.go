@@ -14,21 +14,24 @@ import (
 // loader applies the records of a log to a state, and notes where the revision was raised.
 type loader struct {
 	*state
-	jumps    []pack.Gap
-	previous int64 // the compact revision before the first jump
-	deleted  bool  // records are missing since the last one with a revision
+	jumps   []pack.Gap
+	earlier []int64 // former compact revisions whose versions may all be left, in order
+	sparse  bool    // any records are missing
+	deleted bool    // records are missing since the last one with a revision
 }
 
 func (l *loader) load(r *eventlog.Record) error {
 	l.deleted = l.deleted || r.Seq != l.seq+1
+	l.sparse = l.sparse || l.deleted
 	reached, next := max(l.revision, l.compacted), r.Revision.Main
 	// A repair deletes damaged keys at the new revision, before its mark.
 	raises := r.Kind == eventlog.KindCompact && next > reached || r.Kind == eventlog.KindDelete && next-reached >= bump.Restore
 	if (raises || endsGap(r, reached)) && !l.deleted && reached > 1 {
-		if l.jumps == nil {
-			l.previous = max(l.compacted, 0)
-		}
 		l.jumps = append(l.jumps, pack.Gap{After: reached, Until: next, Began: l.time})
+	}
+	// If records are missing before the first mark, an ordinary compaction has begun to delete.
+	if r.Kind == eventlog.KindCompact && (l.compactSeq != 0 || !l.sparse || l.jumps != nil) {
+		l.earlier = append(l.earlier, max(l.compacted, 0))
 	}
 	l.deleted = l.deleted && next == 0
 	return l.apply(r)
@@ -38,9 +41,19 @@ func (l *loader) load(r *eventlog.Record) error {
 func (l *loader) opened(log eventlog.Log) archive.Opened {
 	st := *l.state
 	return archive.Opened{
-		Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Jumps: l.jumps, Previous: l.previous, Head: log.Head,
+		Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Jumps: l.jumps, Previous: l.previous(), Head: log.Head,
 		Intact: func(since int64) bool { return st.intact(since, l.jumps) },
 	}
+}
+
+// previous returns the oldest compact revision since which the log has deleted no version.
+func (l *loader) previous() int64 {
+	for _, revision := range l.earlier {
+		if l.intact(revision, l.jumps) {
+			return revision
+		}
+	}
+	return max(l.compacted, 0)
 }
 
 // intact reports whether the index still has all that a compaction at revision since would have

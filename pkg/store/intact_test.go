@@ -62,3 +62,56 @@ func TestHistoryOfHalfCompactedLog(t *testing.T) {
 		})
 	}
 }
+
+// TestLoadBeforeFirstSegment: the history begins before all compactions that have deleted nothing,
+// as after a crash or a failover that came before its first segment.
+func TestLoadBeforeFirstSegment(t *testing.T) {
+	put := func(revision int64, key string, created, version int64) eventlog.Record {
+		at := eventlog.Revision{Main: revision}
+		return eventlog.Record{Kind: eventlog.KindPut, Revision: at, Key: []byte(key), CreateRevision: created, Version: version}
+	}
+	mark := func(revision int64) eventlog.Record {
+		return eventlog.Record{Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: revision}}
+	}
+	a2, a3, a4, b3, failover := put(2, "a", 2, 1), put(3, "a", 2, 2), put(4, "a", 2, 3), put(3, "b", 3, 1), mark(1_000_000)
+	// The key c shares its revisions with other keys, so the index cannot show its loss.
+	c2 := put(2, "c", 2, 1)
+	c2.Revision.Sub = 1
+	c3 := eventlog.Record{Kind: eventlog.KindDelete, Revision: eventlog.Revision{Main: 3, Sub: 1}, Key: c2.Key}
+	for name, c := range map[string]struct {
+		records []eventlog.Record
+		deleted []int64 // seqs
+		oldest  int64
+	}{
+		"nothing to free":             {[]eventlog.Record{a2, b3, mark(3)}, nil, 0},
+		"unfinished":                  {[]eventlog.Record{a2, a3, mark(3)}, nil, 0},
+		"finished":                    {[]eventlog.Record{a2, a3, mark(3)}, []int64{1}, 3},
+		"finished without a trace":    {[]eventlog.Record{a2, c2, b3, c3, put(4, "d", 4, 1), mark(4)}, []int64{2, 4}, 4},
+		"unfinished, then a failover": {[]eventlog.Record{a2, a3, mark(3), failover}, nil, 0},
+		"finished, then a failover":   {[]eventlog.Record{a2, a3, mark(3), failover}, []int64{1}, 3},
+		"finished, then unfinished":   {[]eventlog.Record{a2, a3, mark(3), a4, mark(4)}, []int64{1}, 3},
+		"both have deleted versions":  {[]eventlog.Record{a2, a3, mark(3), a4, mark(4)}, []int64{1, 2}, 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := new(memlog.Disk)
+			log := disk.Open(nil)
+			for i := range c.records {
+				c.records[i].Seq, c.records[i].Position = int64(i+1), 1
+			}
+			testaid.Must(t, log.Append(t.Context(), &eventlog.Batch{ID: eventlog.NewBatchID(), Records: c.records}))
+			testaid.Must(t, log.Compact(t.Context(), c.deleted))
+
+			history := archive.New(newBlobs(), archive.Options{Retention: time.Hour, MaxBytes: 1 << 30, Logger: testaid.NoLog()})
+			f := open(t, disk, Options{Archive: history})
+			var past Past
+			begin := func(p Past) error {
+				past = p
+				return nil
+			}
+			testaid.Must(t, f.Versions(t.Context(), nil, begin, func([]eventlog.Record) error { return nil }))
+			if past.Oldest != c.oldest {
+				t.Errorf("the history begins at revision %d, want %d", past.Oldest, c.oldest)
+			}
+		})
+	}
+}
