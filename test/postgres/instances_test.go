@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -98,6 +99,9 @@ var harms = []harm{
 // checks that their history is linearizable, that each answer agrees with the log, and
 // that each watch received what is in the log.
 func testInstances(t *testing.T, c *cluster, rnd *rand.Rand) {
+	if c.db != nil {
+		c.provokeRebases(t)
+	}
 	load := faults.StartLoad(t, rnd)
 	for _, i := range c.instances {
 		load.Add(i.name, i.Endpoint)
@@ -106,9 +110,6 @@ func testInstances(t *testing.T, c *cluster, rnd *rand.Rand) {
 	compacting := faults.NewClient(t, c.endpoints()...)
 	load.Go(func(ctx context.Context) { compact(ctx, t, compacting, told) })
 
-	if c.db != nil {
-		c.instances[0].awaitRebased(t)
-	}
 	for range faults.Rounds(t) {
 		for _, at := range rnd.Perm(len(harms)) {
 			harms[at].inflict(t, c, rnd, load)
@@ -122,6 +123,25 @@ func testInstances(t *testing.T, c *cluster, rnd *rand.Rand) {
 		t.Fatal(err)
 	}
 	load.Check(c.log(), last.Header.Revision)
+}
+
+// provokeRebases writes a separate key through each instance until the first one has rebased. The
+// load cannot ensure that: its few keys conflict in nearly every batch on a busy machine.
+func (c *cluster) provokeRebases(t *testing.T) {
+	t.Helper()
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for _, i := range c.instances {
+		client := i.client(t)
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = client.Put(ctx, "rebased/"+i.name, "") // lasting errors fail the wait
+			}
+		})
+	}
+	c.instances[0].awaitRebased(t)
 }
 
 // inflict injects a fault, and waits until every instance serves again. Instances that
