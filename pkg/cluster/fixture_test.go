@@ -5,9 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -21,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -77,23 +75,7 @@ func raftOf(s *testServer) raftLog { return s.owner.Now().Log.(raftLog) }
 // leaderAmong waits for a leader that all know and returns it and one that is not.
 func leaderAmong(t *testing.T, nodes []clusterNode) (leader, follower clusterNode) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		known := 0 // nodes that know of the same leader
-		for i, n := range nodes {
-			status := raftOf(n.testServer).Status()
-			if status.Leads {
-				leader, follower = n, nodes[(i+1)%len(nodes)]
-			}
-			if first := raftOf(nodes[0].testServer).Status(); status.Leader != 0 && status.Leader == first.Leader {
-				known++
-			}
-		}
-		if known == len(nodes) && leader.testServer != nil && raftOf(leader.testServer).Status().Leads {
-			return leader, follower
-		}
-	}
-	t.Fatal("no leader within a minute")
-	return
+	return nodetest.AwaitLeader(t, nodes, func(n clusterNode) raftlog.Status { return raftOf(n.testServer).Status() })
 }
 
 // sameHash makes sure that all nodes have the same data.
@@ -262,27 +244,7 @@ func problems(t *testing.T, dir string) string {
 }
 
 // metricsOf returns what /metrics of s shows.
-func metricsOf(t *testing.T, s *testServer) string {
-	t.Helper()
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.Endpoint(), "unix://"))
-	}}
-	defer transport.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://keelson/metrics", http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := (&http.Client{Transport: transport}).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
-}
+func metricsOf(t *testing.T, s *testServer) string { return nodetest.Metrics(t, s.Endpoint()) }
 
 // withPeerTLS gives the node of cfg a certificate of ca, whose common name is the node's name.
 func withPeerTLS(t *testing.T, cfg embed.Config, ca *certtest.Authority, dir string) embed.Config {

@@ -71,23 +71,7 @@ func raftOf(s *Server) raftLog { return s.backend.newest().data.(raftLog) }
 // leaderAmong waits for a leader that all know and returns it and one that is not.
 func leaderAmong(t *testing.T, nodes []clusterNode) (leader, follower clusterNode) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		known := 0 // nodes that know of the same leader
-		for i, n := range nodes {
-			status := raftOf(n.Server).Status()
-			if status.Leads {
-				leader, follower = n, nodes[(i+1)%len(nodes)]
-			}
-			if first := raftOf(nodes[0].Server).Status(); status.Leader != 0 && status.Leader == first.Leader {
-				known++
-			}
-		}
-		if known == len(nodes) && leader.Server != nil && raftOf(leader.Server).Status().Leads {
-			return leader, follower
-		}
-	}
-	t.Fatal("no leader within a minute")
-	return
+	return nodetest.AwaitLeader(t, nodes, func(n clusterNode) raftlog.Status { return raftOf(n.Server).Status() })
 }
 
 // readyNodes starts nodes with these configurations, and waits until all are ready.

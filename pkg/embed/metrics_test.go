@@ -1,10 +1,6 @@
 package embed
 
 import (
-	"context"
-	"io"
-	"net"
-	"net/http"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -16,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -36,27 +33,7 @@ etcd_mvcc_range_total etcd_mvcc_txn_total etcd_server_slow_apply_total etcd_serv
 os_fd_used os_fd_limit process_resident_memory_bytes process_open_fds process_max_fds process_start_time_seconds`
 
 // metricsOf returns what /metrics of s shows.
-func metricsOf(t *testing.T, s *Server) string {
-	t.Helper()
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.Endpoint(), "unix://"))
-	}}
-	defer transport.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://keelson/metrics", http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := (&http.Client{Transport: transport}).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
-}
+func metricsOf(t *testing.T, s *Server) string { return nodetest.Metrics(t, s.Endpoint()) }
 
 func TestDashboardMetrics(t *testing.T) {
 	t.Parallel()

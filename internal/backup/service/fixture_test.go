@@ -2,11 +2,7 @@ package service_test
 
 import (
 	"context"
-	"io"
-	"net"
-	"net/http"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
@@ -15,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -44,27 +41,7 @@ func start(t *testing.T, cfg embed.Config) (*embed.Server, *test.Hook) {
 }
 
 // metricsOf returns what /metrics of s shows.
-func metricsOf(t *testing.T, s *embed.Server) string {
-	t.Helper()
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(s.Endpoint(), "unix://"))
-	}}
-	defer transport.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://keelson/metrics", http.NoBody)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := (&http.Client{Transport: transport}).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(body)
-}
+func metricsOf(t *testing.T, s *embed.Server) string { return nodetest.Metrics(t, s.Endpoint()) }
 
 func clientOf(t *testing.T, s *embed.Server) *clientv3.Client {
 	return clitest.Connect(t, s.Endpoint())

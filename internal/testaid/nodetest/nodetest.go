@@ -2,9 +2,12 @@
 package nodetest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -61,4 +64,43 @@ func AwaitShipped(t *testing.T, dir string, revision int64) (timelines []continu
 		return err == nil && len(timelines[last].FullCopies) > 0 && timelines[last].Newest.Revision >= revision
 	})
 	return timelines
+}
+
+// Metrics returns what /metrics shows at a unix:// endpoint.
+func Metrics(t *testing.T, endpoint string) string {
+	t.Helper()
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(endpoint, "unix://"))
+	}}
+	defer transport.CloseIdleConnections()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://keelson/metrics", http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := (&http.Client{Transport: transport}).Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(body)
+}
+
+// AwaitLeader waits until all nodes know the same leader, and returns it and another node.
+func AwaitLeader[N any](t *testing.T, nodes []N, status func(N) raftlog.Status) (leader, follower N) {
+	t.Helper()
+	testaid.Eventually(t, "all nodes know the leader", func() bool {
+		i := slices.IndexFunc(nodes, func(n N) bool { return status(n).Leads })
+		if i < 0 {
+			return false
+		}
+		leader, follower = nodes[i], nodes[(i+1)%len(nodes)]
+		id := status(leader).Leader
+		disputed := slices.ContainsFunc(nodes, func(n N) bool { return status(n).Leader != id })
+		return id != 0 && !disputed && status(leader).Leads
+	})
+	return leader, follower
 }
