@@ -8,17 +8,16 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -57,8 +56,10 @@ func TestTenants(t *testing.T) {
 		flags := append(files("--etcd-certfile=", name), "--etcd-prefix=/"+name, "--etcd-compaction-interval=0", "--etcd-cafile="+pki.CA)
 		return newConfigMapAPI(t, startOn(t, &harness.Server{Endpoint: "https://" + through}, flags...))
 	}
-	front := startBalancer(t, first)
-	a, neighbor := start("a", first, front.Addr().String()), start("ab", second, second)
+	var target atomic.Value
+	target.Store(first)
+	front := proxy.ForTest(t, harness.FreeAddress(t), func(c proxy.Conn) { c.Forward(target.Load().(string), proxy.Copy, proxy.Copy) })
+	a, neighbor := start("a", first, front.Address()), start("ab", second, second)
 	undisturbed := neighbor.watch(neighbor.awaitCache(nil, 0))
 
 	testaid.Must(t, a.write("POST", "changed", "saved"))
@@ -101,7 +102,8 @@ func TestTenants(t *testing.T) {
 	for i := range written.Load() {
 		want[fmt.Sprint("w", i)] = "saved"
 	}
-	front.switchTo(second)
+	target.Store(second)
+	front.Disconnect()
 	harness.Eventually(t, "the tenant writes to the second server", func() bool { return a.write("PUT", "changed", "moved") == nil })
 	want["changed"] = "moved"
 	a.awaitCache(want, seen+written.Load())
@@ -207,50 +209,4 @@ func (a configMapAPI) awaitCache(want map[string]string, revision int64) int64 {
 		return maps.Equal(got, want) && list.Metadata.ResourceVersion >= revision
 	})
 	return list.Metadata.ResourceVersion
-}
-
-// balancer forwards TCP connections to one server at a time.
-type balancer struct {
-	net.Listener
-
-	mu     sync.Mutex
-	target string     // mu
-	open   []net.Conn // mu
-}
-
-func startBalancer(t *testing.T, target string) *balancer {
-	l, err := net.Listen("tcp", harness.FreeAddress(t))
-	testaid.Must(t, err)
-	b := &balancer{Listener: l, target: target}
-	var accepting, copying sync.WaitGroup
-	accepting.Go(func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			b.mu.Lock()
-			if server, err := net.Dial("tcp", b.target); err != nil {
-				_ = client.Close()
-			} else {
-				b.open = append(b.open, client, server)
-				copying.Go(func() { _, _ = io.Copy(server, client); _ = server.Close() })
-				copying.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
-			}
-			b.mu.Unlock()
-		}
-	})
-	t.Cleanup(func() {
-		_ = l.Close()
-		accepting.Wait()
-		b.switchTo("")
-		copying.Wait()
-	})
-	return b
-}
-
-// switchTo closes all connections, and forwards new ones to target.
-func (b *balancer) switchTo(target string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, c := range b.open {
-		_ = c.Close()
-	}
-	b.target, b.open = target, nil
 }

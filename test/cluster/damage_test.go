@@ -249,6 +249,7 @@ func (c *cluster) startDamaged(victim *node, d damaged, written []int64, rnd *ra
 		content[place] ^= bit
 		return content
 	})
+	victim.MayExit = true
 	said := len(victim.Log())
 	if err := victim.TryRestart(); err != nil {
 		if log := string(victim.Log()[said:]); !strings.Contains(log, "corrupt") && !strings.Contains(log, "belongs to") && !strings.Contains(log, "is not a member of its cluster") {

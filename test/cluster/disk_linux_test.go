@@ -76,6 +76,9 @@ func (c *cluster) failDisk(victim *node, disk *faultdisk.Disk, f failure) {
 	t.Helper()
 	what := fmt.Sprintf("%s of %s", f.name, victim.name)
 	began, before := time.Now(), len(victim.Log())
+	if f.says != "" {
+		victim.ExpectExit()
+	}
 	disk.Fail(f.err, f.calls, func(path string) bool { return strings.Contains(path, f.files) })
 	ballast := strings.Repeat("x", 64<<10) // so that the database soon writes a checkpoint
 	for !victim.ends() && (f.says != "" || disk.Failed() == 0) {

@@ -75,6 +75,7 @@ func TestEtcdctlMember(t *testing.T) {
 	again(id+", started, "+x.name+", "+elsewhere+", "+x.Endpoint+", false", "list")
 	c.serve("update", c.nodes...)
 
+	x.ExpectExit()
 	again("removed from cluster|member not found", "remove", id)
 	select {
 	case <-x.Done():

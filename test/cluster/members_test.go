@@ -150,6 +150,7 @@ func (c *cluster) learn(members []*node) (*node, <-chan error) {
 	}, func(list []*etcdserverpb.Member) bool { return find(list, x) != nil })
 	x.Server = c.server(x, "--initial-cluster", c.urls(append(slices.Clone(members), x)...), "--initial-cluster-state", "existing")
 	x.client = faults.NewClient(t, x.Endpoint)
+	x.MayExit = true                     // callers kill or remove it while it starts
 	x.proxy.Delay(15 * time.Millisecond) // of each piece of the snapshot
 	ready := make(chan error, 1)
 	go func() { ready <- x.TryRestart() }()
@@ -248,6 +249,7 @@ func (c *cluster) dismiss(stay []*node, gone *node) {
 func (c *cluster) remove(stay []*node, gone *node) {
 	t := c.t
 	t.Helper()
+	gone.ExpectExit()
 	c.dismiss(stay, gone)
 	select {
 	case <-gone.Done():

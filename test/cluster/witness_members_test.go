@@ -93,6 +93,7 @@ func TestWitnessFollowsMembers(t *testing.T) {
 	third := start("--join", b.peerURL())
 	c.awaitNoWitness(a, b, third)
 	load.Flows("with three nodes")
+	third.ExpectExit()
 	remove(a, third.MemberID())
 	harness.KillEither(t, share, a.Server, b.Server)
 	c.serve("the loss of a", b)
@@ -100,6 +101,7 @@ func TestWitnessFollowsMembers(t *testing.T) {
 	c.finish(load, a, b)
 
 	// The last node does not depend on a flag that was left on.
+	a.ExpectExit()
 	remove(b, a.MemberID())
 	c.awaitNoWitness(b)
 	a.Kill() // either node may have a write to the share in flight

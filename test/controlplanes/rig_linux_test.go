@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -118,28 +118,14 @@ func (r *rig) host(script string) {
 
 // balance is the load balancer that admin.conf names.
 func (r *rig) balance() {
-	l, err := net.Listen("tcp", balancer)
-	testaid.Must(r.t, err)
-	r.t.Cleanup(func() { _ = l.Close() })
-	relay := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from)
-		_ = to.Close()
-	}
-	forward := func(client net.Conn) {
+	proxy.ForTest(r.t, balancer, func(c proxy.Conn) {
 		for _, address := range r.up.Range {
 			if server, err := net.DialTimeout("tcp", fmt.Sprint(address, ":6443"), time.Second); err == nil {
-				go relay(server, client)
-				relay(client, server)
+				c.Join(server, proxy.Copy, proxy.Copy)
 				return
 			}
 		}
-		_ = client.Close()
-	}
-	go func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			go forward(client)
-		}
-	}()
+	})
 }
 
 // newNode returns a running machine with keelson's package.

@@ -69,6 +69,9 @@ func newSide(t *testing.T, backend harness.Backend) *side {
 	}
 	for range servers {
 		for _, n := range harness.StartServer(t, backend, args...).Nodes {
+			if backend == harness.Etcd {
+				n.ExpectExit() // fatalf skips a sequence that crashes etcd
+			}
 			s.nodes = append(s.nodes, newNode(t, n))
 		}
 	}

@@ -2,14 +2,12 @@ package etcdctl
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -82,36 +80,8 @@ func TestMirrorErrors(t *testing.T) {
 // overTCP returns an HTTP endpoint that forwards to the server's socket.
 func (s *session) overTCP() string {
 	s.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		s.Fatal(err)
-	}
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for {
-			client, err := l.Accept()
-			if err != nil {
-				return // closed below
-			}
-			server, err := net.Dial("unix", s.srv.Socket)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			for _, pair := range [][2]net.Conn{{client, server}, {server, client}} {
-				wg.Go(func() {
-					_, _ = io.Copy(pair[0], pair[1]) // ends when either side closes
-					_ = pair[0].Close()
-				})
-			}
-		}
-	})
-	s.Cleanup(func() {
-		_ = l.Close()
-		s.srv.Kill() // closes the connections
-		wg.Wait()
-	})
-	return "http://" + l.Addr().String()
+	front := proxy.ForTest(s, "127.0.0.1:0", func(c proxy.Conn) { c.Forward(s.srv.Socket, proxy.Copy, proxy.Copy) })
+	return "http://" + front.Address()
 }
 
 var (

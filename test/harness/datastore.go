@@ -1,11 +1,16 @@
 package harness
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"strings"
 	"sync"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
 // database is a database that several keelsons can share.
@@ -96,4 +101,31 @@ func createDatabase(open func() (database, error)) (database, error) {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
+}
+
+// endWith ties a database server to a test: its crash fails the test, and end runs after the test.
+func endWith(t testing.TB, s *launch.Server, end func() error) {
+	s.OnCrash(launch.FailTest(t))
+	t.Cleanup(func() {
+		if t.Failed() && s.Process() != nil {
+			t.Logf("end of the log of %s:\n%s", s.Process().Cmd.Path, launch.Tail(s.LogFile(), 25))
+		}
+		if err := end(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// queryRows passes sql to a database's client program, and returns the lines that it prints.
+func queryRows(client *exec.Cmd, sql string) ([]string, error) {
+	var stdout, stderr bytes.Buffer
+	client.Stdin, client.Stdout, client.Stderr = strings.NewReader(sql), &stdout, &stderr
+	if err := client.Run(); err != nil {
+		return nil, fmt.Errorf("%s: %w: %s", client.Path, err, &stderr)
+	}
+	out := strings.TrimSuffix(stdout.String(), "\n")
+	if out == "" {
+		return nil, nil
+	}
+	return strings.Split(out, "\n"), nil
 }

@@ -2,7 +2,7 @@ package harness
 
 import (
 	"cmp"
-	"errors"
+	"context"
 	"fmt"
 	"os"
 	"regexp"
@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 )
 
 // galeraProvider is the library with which MariaDB becomes a Galera node, where Debian
@@ -50,11 +49,14 @@ func StartGalera(t testing.TB, nodes int, settings ...string) *Galera {
 		g.Nodes = append(g.Nodes, &GaleraNode{m})
 	}
 	first := g.Nodes[0]
-	if err := errors.Join(first.start("--wsrep-new-cluster", "--init-file="+first.path("init.sql")), first.synced()); err != nil {
+	if err := first.db.Start("--wsrep-new-cluster"); err != nil {
+		t.Fatal(err)
+	}
+	if err := first.synced(); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range g.Nodes[1:] {
-		if err := errors.Join(n.start(), n.synced()); err != nil {
+		if err := n.join(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,16 +73,23 @@ func (g *Galera) URL(first int, database string) string {
 	return MySQLServersURL(database, servers...)
 }
 
+// join starts the node, and waits until it takes part in the cluster.
+func (n *GaleraNode) join(flags ...string) error {
+	if err := n.db.StartWithoutInit(flags...); err != nil {
+		return err
+	}
+	return n.synced()
+}
+
 // synced waits until the node takes part in the cluster.
 func (n *GaleraNode) synced() error {
-	var rows []string
-	var err error
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) { // there is no signal to wait for
-		if rows, err = n.Query("SHOW STATUS LIKE 'wsrep_local_state_comment'"); err == nil && slices.Equal(rows, []string{"wsrep_local_state_comment\tSynced"}) {
-			return nil
+	return n.db.Process().WaitReady(patience, func(context.Context) error {
+		rows, err := n.Query("SHOW STATUS LIKE 'wsrep_local_state_comment'")
+		if err == nil && !slices.Equal(rows, []string{"wsrep_local_state_comment\tSynced"}) {
+			return fmt.Errorf("the node has not joined: %q", rows)
 		}
-	}
-	return fmt.Errorf("a node does not join: %q, %w:\n%s", rows, err, n.process.LogTail(30))
+		return err
+	})
 }
 
 // recovered matches the position that a killed node reports.
@@ -89,7 +98,7 @@ var recovered = regexp.MustCompile(`WSREP: Recovered position: *([0-9a-f-]+):(-?
 // position returns the newest write that a killed node has. MariaDB's systemd unit asks
 // for it in the same way.
 func (n *GaleraNode) position() (text string, seqno int64, err error) {
-	out, err := n.command("--wsrep-recover").CombinedOutput()
+	out, err := n.db.Command("--wsrep-recover").CombinedOutput()
 	if err != nil {
 		return "", 0, fmt.Errorf("--wsrep-recover: %w: %s", err, out)
 	}
@@ -107,7 +116,7 @@ func (n *GaleraNode) Start() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.start("--wsrep-start-position="+at), n.synced())
+	return n.join("--wsrep-start-position=" + at)
 }
 
 // Start starts a cluster after all nodes were killed. It begins with the node that has
@@ -131,7 +140,7 @@ func (g *Galera) Start() error {
 		return err
 	}
 	for _, n := range nodes[1:] {
-		if err := errors.Join(n.start("--wsrep-start-position="+n.at), n.synced()); err != nil {
+		if err := n.join("--wsrep-start-position=" + n.at); err != nil {
 			return err
 		}
 	}
@@ -149,7 +158,7 @@ func (n *GaleraNode) Bootstrap() error {
 }
 
 func (n *GaleraNode) bootstrap(at string) error {
-	state := n.path("data/grastate.dat")
+	state := n.db.Path("data/grastate.dat")
 	text, err := os.ReadFile(state)
 	if err != nil {
 		return err
@@ -157,21 +166,18 @@ func (n *GaleraNode) bootstrap(at string) error {
 	if err := os.WriteFile(state, []byte(strings.Replace(string(text), "safe_to_bootstrap: 0", "safe_to_bootstrap: 1", 1)), 0o644); err != nil {
 		return err
 	}
-	return errors.Join(n.start("--wsrep-start-position="+at, "--wsrep-new-cluster"), n.synced())
+	return n.join("--wsrep-start-position="+at, "--wsrep-new-cluster")
 }
 
 // Stop ends a node in an orderly way, which the others notice.
-func (n *GaleraNode) Stop() error {
-	err := n.process.Stop()
-	n.process = nil
-	return err
-}
+func (n *GaleraNode) Stop() error { return n.db.Process().Stop() }
 
 // Kill kills all nodes at once (kill -9).
 func (g *Galera) Kill() error {
 	for _, n := range g.Nodes {
-		if n.process != nil {
-			_ = syscall.Kill(n.process.PID(), syscall.SIGKILL) // it may have ended already
+		if p := n.db.Process(); p != nil {
+			p.ExpectExit()
+			_ = p.Cmd.Process.Kill() // it may have ended already
 		}
 	}
 	for _, n := range g.Nodes {
@@ -183,10 +189,10 @@ func (g *Galera) Kill() error {
 }
 
 // Pause pauses a node until Continue. The others then think that it is dead.
-func (n *GaleraNode) Pause() error { return syscall.Kill(n.process.PID(), syscall.SIGSTOP) }
+func (n *GaleraNode) Pause() error { return syscall.Kill(n.db.Process().PID(), syscall.SIGSTOP) }
 
 // Continue continues a paused node.
-func (n *GaleraNode) Continue() error { return syscall.Kill(n.process.PID(), syscall.SIGCONT) }
+func (n *GaleraNode) Continue() error { return syscall.Kill(n.db.Process().PID(), syscall.SIGCONT) }
 
 // CutOff disconnects a node from the others, or connects it again.
 func (n *GaleraNode) CutOff(off bool) error {

@@ -1,12 +1,9 @@
 package harness
 
 import (
-	"context"
-	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -22,43 +19,13 @@ func (p *Postgres) StartPgBouncer(t testing.TB) (dir string) {
 }
 
 func (p *Postgres) startPgBouncer() (dir string, err error) {
-	if dir, err = os.MkdirTemp(p.Dir, "bouncer"); err != nil {
-		return "", err
-	}
-	config := filepath.Join(dir, "pgbouncer.ini")
-	if err := os.WriteFile(config, fmt.Appendf(nil, `[databases]
-postgres = host=%s user=%s
-[pgbouncer]
-unix_socket_dir = %s
-listen_port = 5432
-auth_type = any
-pool_mode = transaction
-default_pool_size = 20
-max_client_conn = 500
-server_login_retry = 1
-`, p.Dir, postgresUser, dir), 0o644); err != nil {
-		return "", err
-	}
-	if c := p.attr.Credential; c != nil {
-		if err := os.Chown(dir, int(c.Uid), int(c.Gid)); err != nil {
-			return "", err
-		}
-	}
-	cmd := exec.Command("pgbouncer", "--quiet", config)
-	cmd.Dir = dir
-	cmd.SysProcAttr = p.attr
-	process, err := startCommand(cmd, filepath.Join(dir, "log"))
+	pooler, err := p.db.StartPgBouncer("postgres =",
+		"pool_mode = transaction", "default_pool_size = 20", "max_client_conn = 500", "server_login_retry = 1")
 	if err != nil {
 		return "", err
 	}
-	p.fronts = append(p.fronts, process.Kill)
-	return dir, process.WaitReady(patience, func(ctx context.Context) error {
-		c, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, postgresSocket))
-		if err != nil {
-			return err
-		}
-		return c.Close()
-	})
+	p.fronts = append(p.fronts, func() { _ = pooler.Remove(syscall.SIGKILL) })
+	return pooler.Dir(), nil
 }
 
 // managed is a PostgreSQL in another zone, behind a transaction pooler.

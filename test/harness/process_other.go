@@ -2,15 +2,7 @@
 
 package harness
 
-import (
-	"net"
-	"syscall"
-)
-
-func dieWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
-
-// childrenOf is not needed: the processes end when they notice that their parent is gone.
-func childrenOf(int) ([]int, error) { return nil, nil }
+import "net"
 
 // peerPID is not implemented here. Block then blocks nothing.
 func peerPID(*net.UnixConn) (int, error) { return 0, nil }

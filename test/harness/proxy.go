@@ -1,13 +1,13 @@
 package harness
 
 import (
-	"errors"
-	"io"
 	"net"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 )
 
 // Proxy forwards connections to a server's socket, and can disturb them. Each proxy is
@@ -16,14 +16,12 @@ type Proxy struct {
 	Dir string // of its socket, which has the same name as the server's
 
 	distance time.Duration // added to each round trip
-	listener net.Listener
-	running  sync.WaitGroup
+	proxy    *proxy.Proxy
 
 	mu sync.Mutex
 	// Guarded by mu.
 	target  string
-	refuse  bool // new connections are closed at once
-	conns   map[net.Conn]bool
+	refuse  bool                             // new connections are closed at once
 	delay   time.Duration                    // of each message in each direction
 	held    func(pid int, answers bool) bool // which process's messages wait, and in which direction; nil: none
 	changed chan struct{}                    // closed when held changes
@@ -63,24 +61,19 @@ func startProxy(t testing.TB, target string, distance time.Duration) *Proxy {
 }
 
 func newProxy(dir, target string, distance time.Duration) (*Proxy, error) {
-	listener, err := net.Listen("unix", filepath.Join(dir, filepath.Base(target)))
-	if err != nil {
-		return nil, err
-	}
-	x := &Proxy{Dir: dir, distance: distance, listener: listener, target: target, conns: map[net.Conn]bool{}, changed: make(chan struct{})}
-	x.running.Go(x.serve)
-	return x, nil
+	x := &Proxy{Dir: dir, distance: distance, target: target, changed: make(chan struct{})}
+	var err error
+	x.proxy, err = proxy.Start(filepath.Join(dir, filepath.Base(target)), x.serve)
+	return x, err
 }
 
 func (x *Proxy) close() {
-	_ = x.listener.Close() // nothing on it can be lost
 	x.Resume()
-	x.Cut()
-	x.running.Wait()
+	x.proxy.Close()
 }
 
 // Socket returns the path of the proxy's socket.
-func (x *Proxy) Socket() string { return x.listener.Addr().String() }
+func (x *Proxy) Socket() string { return x.proxy.Address() }
 
 // Redirect closes all connections, and leads new ones to the server whose socket is in dir.
 func (x *Proxy) Redirect(dir string) {
@@ -90,68 +83,33 @@ func (x *Proxy) Redirect(dir string) {
 	x.target, x.refuse = filepath.Join(dir, filepath.Base(x.target)), false
 }
 
-func (x *Proxy) serve() {
-	for {
-		c, err := x.listener.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil {
-			continue // that client was faster
-		}
-		x.running.Go(func() { x.pass(c) })
+func (x *Proxy) serve(c proxy.Conn) {
+	x.mu.Lock()
+	target, refuse := x.target, x.refuse
+	x.mu.Unlock()
+	if refuse {
+		return
+	}
+	if pid, err := peerPID(c.Client.(*net.UnixConn)); err == nil {
+		c.Forward(target, x.pump(pid, false), x.pump(pid, true))
 	}
 }
 
-// pass forwards one connection until either side ends it.
-func (x *Proxy) pass(c net.Conn) {
-	defer func() { _ = c.Close() }()
-	target, ok := x.add(c)
-	if !ok {
-		return
-	}
-	defer x.remove(c)
-	s, err := net.Dial("unix", target)
-	if err != nil {
-		return
-	}
-	defer func() { _ = s.Close() }()
-	pid, err := peerPID(c.(*net.UnixConn))
-	if err != nil {
-		return
-	}
-	var answers sync.WaitGroup
-	answers.Go(func() {
-		x.copy(c, s, pid, true)
-		_ = c.Close()
-	})
-	x.copy(s, c, pid, false)
-	_ = s.Close()
-	answers.Wait()
-}
-
-// copy forwards what the process pid sends, or the responses to it.
-func (x *Proxy) copy(to io.Writer, from io.Reader, pid int, answers bool) {
-	buf := make([]byte, 32<<10)
+// pump forwards what the process pid sends, or the responses to it.
+func (x *Proxy) pump(pid int, answers bool) proxy.Pump {
+	const size = 32 << 10
 	continued := false // distance delays only the start of a long message
-	for {
-		n, err := from.Read(buf)
-		if err != nil {
-			return
-		}
+	return proxy.Tap(size, func(data []byte) {
 		x.mu.Lock()
 		delay := x.delay
 		x.mu.Unlock()
 		if !continued {
 			delay += x.distance / 2
 		}
-		continued = n == len(buf)
+		continued = len(data) == size
 		time.Sleep(delay)
 		x.passes(pid, answers)
-		if _, err := to.Write(buf[:n]); err != nil {
-			return
-		}
-	}
+	})
 }
 
 // passes waits while messages of the process pid are held.
@@ -167,30 +125,12 @@ func (x *Proxy) passes(pid int, answers bool) {
 	}
 }
 
-func (x *Proxy) add(c net.Conn) (target string, ok bool) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.refuse {
-		return "", false
-	}
-	x.conns[c] = true
-	return x.target, true
-}
-
-func (x *Proxy) remove(c net.Conn) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	delete(x.conns, c)
-}
-
 // Cut closes all connections and refuses new ones until Resume.
 func (x *Proxy) Cut() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.refuse = true
-	for c := range x.conns {
-		_ = c.Close()
-	}
+	x.proxy.Disconnect()
 }
 
 // Stall holds the server's responses until Resume. Requests still reach the server.

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
 // Backend names a server that speaks the etcd API.
@@ -39,7 +41,8 @@ func Backends(t testing.TB) []Backend {
 }
 
 // Server is a backend with one data directory, which listens on one unix socket. Kill and
-// Restart simulate a crash: the data and the endpoint stay the same.
+// Restart simulate a crash: the data and the endpoint stay the same. Once the server is healthy,
+// an unexpected exit fails the test.
 type Server struct {
 	// Uncharged is how many MiB of resident memory the server's control group may not count:
 	// the pages of the program are charged to whoever read them first. It is 0 without a group.
@@ -52,6 +55,7 @@ type Server struct {
 	Socket   string
 	Endpoint string // unix://<socket>
 	Program  string // what Restart starts
+	MayExit  bool   // each later start implies ExpectExit
 
 	// Nodes has all nodes of the server's cluster, by number, including itself. Without a
 	// cluster it has only the server.
@@ -97,6 +101,7 @@ func NewServer(t testing.TB, backend Backend, program string, args ...string) *S
 		nodes := newNodes(t, backend, program, args)
 		for _, other := range nodes[1:] {
 			other.start()
+			other.watch()
 		}
 		return nodes[0]
 	}
@@ -134,7 +139,8 @@ func newServer(t testing.TB, backend Backend, program, dir, number string) *Serv
 			t.Errorf("%s has a data race:\n%s", s.name, s.Log())
 		}
 		if t.Failed() {
-			t.Logf("end of the log of %s:\n%s", s.name, s.LogTail(25))
+			s.Kill()
+			t.Logf("end of the log of %s (%s):\n%s", s.name, s.process.Cmd.ProcessState, s.LogTail(25))
 		}
 	})
 	return s
@@ -165,7 +171,14 @@ func (s *Server) TryRestart() error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.Backend, err)
 	}
+	s.watch()
 	return nil
+}
+
+func (s *Server) watch() {
+	if !s.MayExit {
+		s.process.Watch(launch.FailTest(s.t))
+	}
 }
 
 // start starts the process, but does not wait until it is healthy.

@@ -39,6 +39,7 @@ func TestDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	srv.MayExit = true
 	outcomes, rnd := map[string]int{}, faults.NewRandom(t)
 	for round := range 18 {
 		running := round%3 == 0

@@ -78,6 +78,7 @@ func TestDiskReadOnly(t *testing.T) {
 // again. It calls harm before write n.
 func testDisk(t *testing.T, d *disk, reason string, harm func(srv *harness.Server, n int), repair func()) {
 	srv := harness.StartServer(t, harness.Keelson, append(onSQLite, "--data-dir", filepath.Join(d.Path, "data"))...)
+	srv.ExpectExit()
 	c := newClient(t, srv)
 	value := make([]byte, 64<<10)
 	type acknowledged struct {

@@ -2,85 +2,23 @@ package systems
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 )
 
-// proxy connects a server to its database or its peer. Every message arrives later by the
+// startProxy connects a server to its database or its peer. Every message arrives later by the
 // delay of its direction, however many are on their way.
-type proxy struct {
-	listener                  net.Listener
-	target                    string
-	requestDelay, answerDelay time.Duration
-
-	mu     sync.Mutex
-	conns  map[net.Conn]bool // open connections; nil when closed
-	copies sync.WaitGroup
-}
-
-// startProxy listens at address, and forwards connections to target.
-func startProxy(address, target string, requestDelay, answerDelay time.Duration) (*proxy, error) {
-	l, err := net.Listen(networkOf(address), address)
-	if err != nil {
-		return nil, err
-	}
-	p := &proxy{listener: l, target: target, requestDelay: requestDelay, answerDelay: answerDelay, conns: map[net.Conn]bool{}}
-	p.copies.Go(p.accept)
-	return p, nil
-}
-
-// close closes all connections.
-func (p *proxy) close() {
-	_ = p.listener.Close()
-	p.mu.Lock()
-	for conn := range p.conns {
-		_ = conn.Close()
-	}
-	p.conns = nil
-	p.mu.Unlock()
-	p.copies.Wait()
-}
-
-func (p *proxy) accept() {
-	for {
-		client, err := p.listener.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil {
-			continue
-		}
-		server, err := net.Dial(networkOf(p.target), p.target)
-		if err != nil {
-			_ = client.Close()
-			continue
-		}
-		if !p.add(client, server) {
-			return
-		}
-		var both sync.WaitGroup
-		both.Go(func() { forward(server, client, p.requestDelay) })
-		both.Go(func() { forward(client, server, p.answerDelay) })
-		p.copies.Go(func() {
-			both.Wait()
-			p.remove(client, server)
-		})
-	}
-}
-
-// networkOf tells the path of a socket from a host:port.
-func networkOf(address string) string {
-	if strings.Contains(address, "/") {
-		return "unix"
-	}
-	return "tcp"
+func startProxy(address, target string, requestDelay, answerDelay time.Duration) (*proxy.Proxy, error) {
+	requests := func(to, from net.Conn) { forward(to, from, requestDelay) }
+	answers := func(to, from net.Conn) { forward(to, from, answerDelay) }
+	return proxy.Start(address, func(c proxy.Conn) { c.Forward(target, requests, answers) })
 }
 
 func forward(to, from net.Conn, delay time.Duration) {
@@ -90,29 +28,6 @@ func forward(to, from net.Conn, delay time.Duration) {
 	} else if timer, err := newTimer(); err == nil { // else the client sees the connection fail
 		defer timer.Close()
 		copyLater(to, from, delay, timer.sleep)
-	}
-}
-
-// add registers connections, or closes them if the proxy is closed.
-func (p *proxy) add(conns ...net.Conn) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, conn := range conns {
-		if p.conns == nil {
-			_ = conn.Close()
-			continue
-		}
-		p.conns[conn] = true
-	}
-	return p.conns != nil
-}
-
-func (p *proxy) remove(conns ...net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, conn := range conns {
-		_ = conn.Close()
-		delete(p.conns, conn)
 	}
 }
 

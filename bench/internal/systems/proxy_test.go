@@ -10,6 +10,8 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 )
 
 // Ten answers that are sent together arrive later by the delay, not by ten times the delay.
@@ -27,30 +29,13 @@ func TestDelaysOverlap(t *testing.T) {
 // An answer arrives later by the delay.
 func TestProxyDelaysAnswers(t *testing.T) {
 	const delay = 50 * time.Millisecond
-	target := t.TempDir()
-	l, err := net.Listen("unix", filepath.Join(target, "s"))
+	echo := proxy.ForTest(t, filepath.Join(t.TempDir(), "s"), func(c proxy.Conn) { proxy.Copy(c.Client, c.Client) })
+	p, err := startProxy(filepath.Join(t.TempDir(), "p"), echo.Address(), delay/2, delay/2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = l.Close() }()
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				_, _ = io.Copy(conn, conn)
-				_ = conn.Close()
-			}()
-		}
-	}()
-	p, err := startProxy(filepath.Join(t.TempDir(), "p"), l.Addr().String(), delay/2, delay/2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.close()
-	conn, err := net.Dial("unix", p.listener.Addr().String())
+	defer p.Close()
+	conn, err := net.Dial("unix", p.Address())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,6 @@
 package systems
 
 import (
-	"cmp"
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -10,7 +8,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 )
@@ -19,35 +16,23 @@ import (
 var postgresPassword = rand.Text()
 
 // startManagedPostgres is startPostgres with a port that requires TLS and SCRAM, as a provider's does.
-func startManagedPostgres(ctx context.Context, dir, database, log string) (db *postgres, address string, err error) {
+func (s *Server) startManagedPostgres(dir string) (address string, err error) {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
-	if err := cmp.Or(free.Close(), os.MkdirAll(dir, 0o700)); err != nil {
-		return nil, "", err
+	if err := free.Close(); err != nil {
+		return "", err
 	}
 	pair, err := selfSigned()
 	if err != nil {
-		return nil, "", err
+		return "", err
 	}
 	pairFile, rules := filepath.Join(dir, "server.pem"), filepath.Join(dir, "hba.conf")
-	for file, text := range map[string][]byte{pairFile: pair, rules: []byte("local all all trust\nhostssl all all all scram-sha-256\n")} {
-		if err := writeForPostgres(file, text); err != nil {
-			return nil, "", err
-		}
-	}
-	db, err = startPostgres(ctx, dir, fmt.Sprint(free.Addr().(*net.TCPAddr).Port), database, log,
-		"--listen_addresses=127.0.0.1", "--hba_file="+rules, "--ssl=on", "--ssl_cert_file="+pairFile, "--ssl_key_file="+pairFile)
-	return db, free.Addr().String(), err
-}
-
-func writeForPostgres(file string, text []byte) error {
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		return err
-	}
-	_, err := postgresCredential(file)
-	return err
+	files := map[string]string{"server.pem": string(pair), "hba.conf": "local all all trust\nhostssl all all all scram-sha-256\n"}
+	_, err = s.startPostgres(dir, files, "listen_addresses=127.0.0.1", fmt.Sprint("port=", free.Addr().(*net.TCPAddr).Port),
+		"hba_file="+rules, "ssl=on", "ssl_cert_file="+pairFile, "ssl_key_file="+pairFile)
+	return free.Addr().String(), err
 }
 
 // selfSigned returns a certificate and its key as PEM.

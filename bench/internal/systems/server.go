@@ -21,6 +21,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
 // Server is a running system with one or several processes.
@@ -33,20 +35,14 @@ type Server struct {
 	pprof     bool
 	places    []place // of the processes
 	processes []*process
-	replacing sync.Mutex    // guards processes while StartNode and Memory may overlap
-	ended     chan struct{} // closed when a process has ended unexpectedly
-	end       sync.Once
-	dialed    atomic.Int64 // spreads the clients over the processes
-	gone      Usage        // of the processes that KillNode has ended
-	database  database     // or nil
-	router    namespace    // connects the processes of an isolated system
-	closers   []func()     // release proxies, namespaces and the like after the processes have ended
-}
-
-// database is the database server that some systems use.
-type database interface {
-	stop(signal os.Signal)
-	usage() (Usage, error)
+	replacing sync.Mutex            // guards processes while StartNode and Memory may overlap
+	ended     chan struct{}         // closed when a process has ended unexpectedly
+	crash     atomic.Pointer[error] // the first such exit
+	dialed    atomic.Int64          // spreads the clients over the processes
+	gone      Usage                 // of the processes that KillNode has ended
+	database  *launch.Server        // or nil
+	router    namespace             // connects the processes of an isolated system
+	closers   []func()              // release proxies, namespaces and the like after the processes have ended
 }
 
 // process is one instance of a system.
@@ -71,7 +67,7 @@ func (s System) Start(ctx context.Context, program, dir string, pprof bool) (*Se
 	}
 	srv := &Server{System: s, Dir: dir, program: program, pprof: pprof, ended: make(chan struct{})}
 	var err error
-	if srv.places, err = srv.startBelow(ctx, data); err != nil {
+	if srv.places, err = srv.startBelow(data); err != nil {
 		srv.stopBelow(syscall.SIGQUIT)
 		return nil, err
 	}
@@ -109,7 +105,7 @@ func (s *Server) startAll(ctx context.Context) error {
 
 // startBelow starts the database, if the system needs one, and returns the places for the
 // files of its processes.
-func (s *Server) startBelow(ctx context.Context, data string) (places []place, err error) {
+func (s *Server) startBelow(data string) (places []place, err error) {
 	first := place{data: data, socket: filepath.Join(s.Dir, "client.sock"), postgres: postgresDir(data)}
 	networks, err := s.startNetworks(max(s.Nodes, s.instances, 1))
 	if err != nil {
@@ -119,20 +115,17 @@ func (s *Server) startBelow(ctx context.Context, data string) (places []place, e
 	case s.Nodes > 0:
 		return s.nodePlaces(data, networks)
 	case s.tenants > 0:
-		return s.tenantPlaces(ctx, first)
+		return s.tenantPlaces(first)
 	case s.mariadb:
-		dir := filepath.Join(data, "my")
-		first.mariadb = mariadbSocket(dir)
-		s.database, err = startMariaDB(ctx, dir, filepath.Join(s.Dir, "log-mariadb"))
+		first.mariadb, err = s.startMariaDB(filepath.Join(data, "my"))
 	case s.postgres == nil:
 		return []place{first}, nil
 	case s.delay > 0 || s.isolated:
-		s.database, first.postgres, err = startManagedPostgres(ctx, first.postgres, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
+		first.postgres, err = s.startManagedPostgres(first.postgres)
 	default:
-		s.database, err = startPostgres(ctx, first.postgres, postgresPort, s.postgres.database, filepath.Join(s.Dir, "log-postgres"))
+		_, err = s.startPostgres(first.postgres, nil)
 	}
 	if err != nil {
-		s.database = nil // it holds a nil pointer
 		return nil, err
 	}
 	if s.delay > 0 || s.isolated {
@@ -165,7 +158,7 @@ func (s *Server) addProxy(address, target string, requestDelay, answerDelay time
 	err = s.router.do(func() error {
 		p, err := startProxy(address, target, requestDelay, answerDelay)
 		if err == nil {
-			s.closers, bound = append(s.closers, p.close), p.listener.Addr().String()
+			s.closers, bound = append(s.closers, p.Close), p.Address()
 		}
 		return err
 	})
@@ -221,10 +214,16 @@ func (s *Server) startProcess(p place) (*process, error) {
 		_ = os.Remove(group) // there may be none
 		close(started.done)
 		if !started.killed.Load() {
-			s.end.Do(func() { close(s.ended) })
+			s.crashed(fmt.Errorf("%s exited (%s)", started.endpoint, cmd.ProcessState))
 		}
 	}()
 	return started, nil
+}
+
+func (s *Server) crashed(err error) {
+	if s.crash.CompareAndSwap(nil, &err) {
+		close(s.ended)
+	}
 }
 
 // startWithSlack starts cmd with a timer slack, which it inherits from the starting thread.
@@ -353,13 +352,7 @@ func (s *Server) Usage() (Usage, error) {
 		total.RSS += u.RSS
 		total.Largest = max(total.Largest, u.PeakRSS)
 	}
-	if s.database == nil {
-		return total, nil
-	}
-	below, err := s.database.usage()
-	total.CPU += below.CPU
-	total.Written += below.Written
-	return total, err
+	return s.addDatabaseUsage(total)
 }
 
 // ResetPeak sets Usage.Largest to the current memory.
@@ -390,7 +383,7 @@ func (s *Server) stopBelow(signal syscall.Signal) {
 	}
 	s.closers = nil
 	if s.database != nil {
-		s.database.stop(signal)
+		s.stopDatabase(signal)
 	}
 }
 
@@ -412,11 +405,15 @@ func (s *Server) Stop() {
 	s.stopBelow(syscall.SIGINT)
 }
 
-// LogTail returns the end of what the process has logged.
+// LogTail returns the end of what the process has logged, and how the first process has exited.
 func (s *Server) LogTail() string {
 	b, err := os.ReadFile(filepath.Join(s.Dir, "log"))
 	if err != nil {
 		return err.Error()
 	}
-	return string(b[max(0, len(b)-4000):])
+	tail := string(b[max(0, len(b)-4000):])
+	if crash := s.crash.Load(); crash != nil {
+		tail += (*crash).Error()
+	}
+	return tail
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 )
 
 // System is a server with the settings for its measurement.
@@ -194,7 +196,7 @@ var onMariaDB = []System{
 		args: func(p place) []string {
 			return []string{
 				"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0",
-				"--endpoint", "mysql://" + mariadbUser + "@" + networkOf(p.mariadb) + "(" + p.mariadb + ")/kine",
+				"--endpoint", "mysql://" + mariadbUser + "@" + proxy.Network(p.mariadb) + "(" + p.mariadb + ")/kine",
 				// Without a limit, kine opens more than the 151 connections that MariaDB
 				// accepts, and fails.
 				"--datastore-max-open-connections", "90",
@@ -205,7 +207,7 @@ var onMariaDB = []System{
 		Name: "keelson-my", Base: "kine-my", Bulk: true, Pprof: true, program: "keelson", mariadb: true,
 		Doc: "keelson on MariaDB; CPU time and bytes include MariaDB's, memory does not",
 		args: func(p place) []string {
-			if networkOf(p.mariadb) == "tcp" {
+			if proxy.Network(p.mariadb) == "tcp" {
 				return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@"+p.mariadb+"/keelson")
 			}
 			return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@/keelson?socket="+p.mariadb)

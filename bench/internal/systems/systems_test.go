@@ -110,7 +110,7 @@ func TestNodePlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Server{System: found[0]}
-	if s.places, err = s.startBelow(t.Context(), t.TempDir()); err != nil {
+	if s.places, err = s.startBelow(t.TempDir()); err != nil {
 		t.Fatal(err)
 	}
 	seen := map[string]bool{}

@@ -2,13 +2,12 @@ package systems
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"syscall"
+
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
 // PerTenant returns the system as n processes with separate data. On PostgreSQL, each has its
@@ -19,7 +18,7 @@ func (s System) PerTenant(n int) System {
 }
 
 // tenantPlaces is startBelow for PerTenant.
-func (s *Server) tenantPlaces(ctx context.Context, first place) (places []place, err error) {
+func (s *Server) tenantPlaces(first place) (places []place, err error) {
 	for i := range s.tenants {
 		p := first
 		p.tenant = strconv.Itoa(i)
@@ -29,11 +28,7 @@ func (s *Server) tenantPlaces(ctx context.Context, first place) (places []place,
 	if s.postgres == nil {
 		return places, nil
 	}
-	bin, err := postgresBin()
-	if err != nil {
-		return nil, err
-	}
-	db, err := startPostgres(ctx, first.postgres, postgresPort, s.postgres.database, filepath.Join(s.Dir, "log-postgres"), "-c", "max_connections=1000")
+	db, err := s.startPostgres(first.postgres, nil, "max_connections=1000")
 	if err != nil {
 		return nil, err
 	}
@@ -42,28 +37,21 @@ func (s *Server) tenantPlaces(ctx context.Context, first place) (places []place,
 		args = append(args, "--command=CREATE DATABASE "+s.postgres.database+p.tenant)
 	}
 	// The checkpoint keeps the new databases from being written during a measurement.
-	if out, err := exec.CommandContext(ctx, filepath.Join(bin, "psql"), append(args, "--command=CHECKPOINT")...).CombinedOutput(); err != nil {
-		db.stop(syscall.SIGQUIT)
-		return nil, fmt.Errorf("psql: %w: %s", err, out)
-	}
-	s.database = db
-	return places, nil
+	return places, launch.Run(db.Tool("psql", append(args, "--command=CHECKPOINT")...))
 }
 
 // postgresProcesses returns the IDs of the processes of the server's PostgreSQL, if it has one.
-func (s *Server) postgresProcesses() []string {
-	db, ok := s.database.(*postgres)
-	if !ok {
+func (s *Server) postgresProcesses() []int {
+	if s.mariadb {
 		return nil
 	}
-	children, _ := db.children() // there are none if it has ended, which Usage reports
-	return append(children, strconv.Itoa(db.cmd.Process.Pid))
+	return s.databaseProcesses()
 }
 
 // Connections returns the number of connections to the server's PostgreSQL.
 func (s *Server) Connections() (n int) {
 	for _, pid := range s.postgresProcesses() {
-		if title, err := os.ReadFile("/proc/" + pid + "/cmdline"); err == nil && bytes.Contains(title, []byte("[local]")) {
+		if title, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); err == nil && bytes.Contains(title, []byte("[local]")) {
 			n++
 		}
 	}
@@ -75,10 +63,10 @@ func (s *Server) Connections() (n int) {
 func (s *Server) Footprint() (total int64) {
 	pids := s.postgresProcesses()
 	for _, p := range s.processes {
-		pids = append(pids, strconv.Itoa(p.cmd.Process.Pid))
+		pids = append(pids, p.cmd.Process.Pid)
 	}
 	for _, pid := range pids {
-		sums, _ := fields("/proc/" + pid + "/smaps_rollup") // a process that has ended uses none
+		sums, _ := fields(fmt.Sprintf("/proc/%d/smaps_rollup", pid)) // a process that has ended uses none
 		total += sums["Pss"] << 10
 	}
 	return total

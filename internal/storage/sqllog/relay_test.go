@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 )
 
 // relay is a proxy whose client dies silently: the server's connections stay open and idle.
@@ -43,8 +42,7 @@ var syncMessage, flushMessage = []byte("S\x00\x00\x00\x04"), []byte("H\x00\x00\x
 var copyEnd = []byte("from stdin binary;\x00")
 
 func newRelay(t *testing.T, target string) *relay {
-	dir, err := os.MkdirTemp("", "relay") // short enough for a socket
-	testaid.Must(t, err)
+	dir := testaid.ShortDir(t)
 	u, err := url.Parse(target)
 	testaid.Must(t, err)
 	query := u.Query()
@@ -58,36 +56,18 @@ func newRelay(t *testing.T, target string) *relay {
 		query.Set("default_query_exec_mode", "exec") // each statement is sent with its text
 	}
 	u.RawQuery = query.Encode()
-	listener, err := net.Listen("unix", from)
-	testaid.Must(t, err)
 	r := &relay{url: u.String(), cut: make(chan struct{}), paused: make(chan struct{}), resume: make(chan struct{}), ended: t.Context().Done()}
-	var pumps sync.WaitGroup
-	t.Cleanup(func() {
-		_ = listener.Close()
-		pumps.Wait()
-		_ = os.RemoveAll(dir)
-	})
-	pumps.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
+	proxy.ForTest(t, from, func(c proxy.Conn) {
+		var last atomic.Bool
+		requests := func(server, client net.Conn) {
+			r.up(client, server, &last)
+			_ = client.Close()
+			if r.dead.Load() {
+				<-r.ended
 			}
-			server, err := net.Dial("unix", to)
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			var last atomic.Bool
-			pumps.Go(func() { r.down(server, client, &last) })
-			pumps.Go(func() {
-				r.up(client, server, &last)
-				if _ = client.Close(); r.dead.Load() {
-					<-t.Context().Done()
-				}
-				_ = server.Close()
-			})
+			_ = server.Close()
 		}
+		c.Forward(to, requests, func(client, server net.Conn) { r.down(server, client, &last) })
 	})
 	return r
 }

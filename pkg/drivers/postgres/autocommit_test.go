@@ -6,17 +6,17 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/proxy"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -30,62 +30,37 @@ func beginningPooler(t *testing.T, begins func(statement []byte) bool) string {
 
 // gateway is a beginningPooler that answers a login with the result of refusal, unless that is nil.
 func gateway(t *testing.T, refusal func() *pgproto3.ErrorResponse, begins func(statement []byte) bool) string {
-	dir, err := os.MkdirTemp("", "pooler") // short enough for a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	name := ".s.PGSQL." + server.Port()
-	listener, err := net.Listen("unix", filepath.Join(dir, name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var pumps sync.WaitGroup
-	t.Cleanup(func() {
-		_ = listener.Close()
-		pumps.Wait()
-		_ = os.RemoveAll(dir)
-	})
+	dir, name := testaid.ShortDir(t), ".s.PGSQL."+server.Port()
 	begin, _ := (&pgproto3.Query{String: "START TRANSACTION"}).Encode(nil)
-	pumps.Go(func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			if e := refusal(); e != nil {
-				readMessage(client, 0)
-				answer, _ := e.Encode(nil)
-				_, _ = client.Write(answer)
-				_ = client.Close()
-				continue
-			}
-			db, err := net.Dial("unix", filepath.Join(server.Dir(), name))
-			if err != nil {
-				_ = client.Close()
-				continue
-			}
-			var hidden atomic.Bool // the answer to begin is still to come
-			pumps.Go(func() {
-				defer db.Close()
-				for m := readMessage(client, 0); m != nil; m = readMessage(client, 1) {
-					if m[0] == 'P' && begins(m) {
-						hidden.Store(true)
-						_, _ = db.Write(begin)
-					}
-					_, _ = db.Write(m)
-				}
-			})
-			pumps.Go(func() {
-				defer client.Close()
-				for m := readMessage(db, 1); m != nil; m = readMessage(db, 1) {
-					if hidden.Load() {
-						hidden.Store(m[0] != 'Z')
-					} else {
-						_, _ = client.Write(m)
-					}
-				}
-			})
+	proxy.ForTest(t, filepath.Join(dir, name), func(c proxy.Conn) {
+		if e := refusal(); e != nil {
+			readMessage(c.Client, 0)
+			answer, _ := e.Encode(nil)
+			_, _ = c.Client.Write(answer)
+			return
 		}
+		var hidden atomic.Bool // the answer to begin is still to come
+		requests := func(db, client net.Conn) {
+			defer db.Close()
+			for m := readMessage(client, 0); m != nil; m = readMessage(client, 1) {
+				if m[0] == 'P' && begins(m) {
+					hidden.Store(true)
+					_, _ = db.Write(begin)
+				}
+				_, _ = db.Write(m)
+			}
+		}
+		answers := func(client, db net.Conn) {
+			defer client.Close()
+			for m := readMessage(db, 1); m != nil; m = readMessage(db, 1) {
+				if hidden.Load() {
+					hidden.Store(m[0] != 'Z')
+				} else {
+					_, _ = client.Write(m)
+				}
+			}
+		}
+		c.Forward(filepath.Join(server.Dir(), name), requests, answers)
 	})
 	return dir
 }

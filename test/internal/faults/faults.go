@@ -71,6 +71,9 @@ func UpTo(rnd *rand.Rand, d time.Duration) time.Duration {
 // Signal sends s to a server.
 func Signal(t testing.TB, victim *harness.Server, s syscall.Signal) {
 	t.Helper()
+	if s == syscall.SIGKILL || s == syscall.SIGTERM {
+		victim.ExpectExit()
+	}
 	if err := syscall.Kill(victim.PID(), s); err != nil {
 		t.Fatal(err)
 	}
@@ -102,6 +105,9 @@ func Retry(t testing.TB, what string, f func(context.Context) error) time.Durati
 		cancel()
 		if err == nil {
 			return time.Since(began)
+		}
+		if t.Failed() { // its server may have crashed
+			t.Fatalf("gave up after an earlier failure: %s: %v", what, err)
 		}
 		if time.Since(began) > Patience {
 			t.Fatalf("%s does not succeed within %v: %v", what, Patience, err)

@@ -1,14 +1,11 @@
 package pgtest
 
 import (
-	"fmt"
-	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
+	"syscall"
 	"testing"
-	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
@@ -20,51 +17,17 @@ import (
 // PgBouncer is not installed.
 func PgBouncer(t testing.TB, server *Server, mode string) string {
 	t.Helper()
-	program, err := exec.LookPath("pgbouncer")
-	if err != nil {
+	if _, err := exec.LookPath("pgbouncer"); err != nil {
 		tier.NoDatabase(t, "PgBouncer is not installed: install pgbouncer")
 	}
-	dir, err := os.MkdirTemp("", "keelson-pgb-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	if mode == "discard" {
 		mode = "transaction\nserver_reset_query_always = 1"
 	}
-	config := filepath.Join(dir, "pgbouncer.ini")
-	if err := os.WriteFile(config, fmt.Appendf(nil, `[databases]
-* = host=%s port=%s user=%s password=%s
-[pgbouncer]
-unix_socket_dir = %s
-listen_port = 5432
-auth_type = any
-pool_mode = %s
-default_pool_size = 4
-max_client_conn = 200
-logfile = %s/log
-`, server.Dir(), server.Port(), User, Password, dir, mode, dir), 0o644); err != nil {
+	pooler, err := server.db.StartPgBouncer("* = password="+Password, "pool_mode = "+mode, "default_pool_size = 4", "max_client_conn = 200")
+	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := server.Command(program, "--quiet", config)
-	if err := server.Own(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
-	for deadline := time.Now().Add(startTimeout); ; time.Sleep(10 * time.Millisecond) {
-		c, err := net.Dial("unix", filepath.Join(dir, ".s.PGSQL.5432"))
-		if err == nil {
-			_ = c.Close() // it listens
-			return dir
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("PgBouncer does not listen: %v", err)
-		}
-	}
+	pooler.OnCrash(launch.FailTest(t))
+	t.Cleanup(func() { _ = pooler.Remove(syscall.SIGKILL) })
+	return pooler.Dir()
 }

@@ -3,36 +3,36 @@
 package servertest
 
 import (
+	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
-	"os/user"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // ErrNotInstalled means that this machine has no such server.
-var ErrNotInstalled = errors.New("not installed")
-
-// patience limits the wait for the end of a server.
-const patience = 60 * time.Second
+var ErrNotInstalled = launch.ErrNotInstalled
 
 // Server is a server process with its directory. Only one goroutine may use it at a time.
-type Server struct {
-	dir      string
-	user     string
-	uid, gid uint32
+// If the process exits unexpectedly, the test of ForTest fails; without one, the program panics.
+type Server launch.Server
 
-	process *exec.Cmd     // nil: stopped
-	exited  chan struct{} // closed when process has ended
-}
+func (s *Server) base() *launch.Server { return (*launch.Server)(s) }
+
+// embedsServer is a Server, or a type that embeds one.
+type embedsServer interface{ base() *launch.Server }
+
+var _ embedsServer = (*Server)(nil)
+
+// EndWithParent makes the kernel send signal to the process when the test process ends. Only Linux has this.
+func EndWithParent(signal syscall.Signal) *syscall.SysProcAttr { return launch.EndWithParent(signal) }
 
 // New creates the directory of a server, whose name begins with prefix. If root runs the
 // tests, the directory belongs to the first existing user in users, since database
@@ -41,30 +41,8 @@ func New(prefix string, users ...string) (*Server, error) {
 	if !tier.Runs("gate") {
 		return nil, shortError{}
 	}
-	me, err := user.Current()
-	if err != nil {
-		return nil, err
-	}
-	s := &Server{user: me.Username}
-	if os.Geteuid() == 0 {
-		var u *user.User
-		for _, name := range users {
-			if u, err = user.Lookup(name); err == nil {
-				break
-			}
-		}
-		if err != nil {
-			return nil, err
-		}
-		if _, err := fmt.Sscan(u.Uid+" "+u.Gid, &s.uid, &s.gid); err != nil {
-			return nil, err
-		}
-		s.user = u.Username
-	}
-	if s.dir, err = os.MkdirTemp("", prefix); err != nil {
-		return nil, err
-	}
-	return s, s.Own(s.dir)
+	s, err := launch.TempServer(prefix, users...)
+	return (*Server)(s), err
 }
 
 // shortError makes tests skip in the quick tier as they do without an installed server.
@@ -87,6 +65,9 @@ func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if server, ok := any(s).(embedsServer); ok {
+		server.base().OnCrash(launch.FailTest(t))
+	}
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -96,94 +77,49 @@ func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 }
 
 // Dir returns the directory of the server.
-func (s *Server) Dir() string { return s.dir }
+func (s *Server) Dir() string { return s.base().Dir() }
 
 // User returns the name of the user that runs the server.
-func (s *Server) User() string { return s.user }
+func (s *Server) User() string { return s.base().User() }
 
 // Credential returns the credential of the server's user; nil if it is the user that runs
 // the tests.
-func (s *Server) Credential() *syscall.Credential {
-	if s.uid == 0 {
-		return nil
-	}
-	return &syscall.Credential{Uid: s.uid, Gid: s.gid}
-}
+func (s *Server) Credential() *syscall.Credential { return s.base().Credential() }
 
 // Own gives a directory to the server's user.
-func (s *Server) Own(dir string) error {
-	if s.uid == 0 {
-		return nil
-	}
-	return os.Chown(dir, int(s.uid), int(s.gid))
-}
+func (s *Server) Own(dir string) error { return s.base().Own(dir) }
 
 // LogFile returns the path of the server's log.
-func (s *Server) LogFile() string { return filepath.Join(s.dir, "log") }
+func (s *Server) LogFile() string { return s.base().LogFile() }
 
 // Run starts the server, with its output in LogFile. It returns when ready returns true,
 // or an error after limit.
 func (s *Server) Run(cmd *exec.Cmd, ready func() bool, limit time.Duration) error {
-	log, err := os.OpenFile(s.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	exited := make(chan struct{})
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	s.process, s.exited = cmd, exited
-	go func() {
-		_ = cmd.Wait() // its log says how it ended
-		close(exited)
-	}()
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
-		if ready() {
-			return nil
+	return s.base().Run(cmd, limit, func(context.Context) error {
+		if !ready() {
+			return errors.New("no answer")
 		}
-		select {
-		case <-exited:
-			s.process = nil
-			out, _ := os.ReadFile(s.LogFile())
-			return fmt.Errorf("%s ended: %s", cmd.Path, out[max(0, len(out)-2000):])
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	return errors.Join(fmt.Errorf("%s was not ready after %v", cmd.Path, limit), s.End(syscall.SIGKILL))
+		return nil
+	})
 }
 
-// Process returns the process of the server, or nil if it is stopped.
+// Process returns the process of the server, or nil if it is stopped. The caller may end it, so
+// its exit does not fail the test.
 func (s *Server) Process() *os.Process {
-	if s.process == nil {
+	p := s.base().Process()
+	if p == nil {
 		return nil
 	}
-	return s.process.Process
+	p.ExpectExit()
+	return p.Cmd.Process
 }
 
 // End sends signal to the server and waits until it has ended. It does nothing if the
 // server is stopped.
-func (s *Server) End(signal syscall.Signal) error {
-	if s.process == nil {
-		return nil
-	}
-	if err := s.process.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	select {
-	case <-s.exited:
-	case <-time.After(patience):
-		return fmt.Errorf("%s does not end", s.process.Path)
-	}
-	s.process = nil
-	return nil
-}
+func (s *Server) End(signal syscall.Signal) error { return s.base().End(signal) }
 
 // Remove ends the server like End, and deletes its directory.
-func (s *Server) Remove(signal syscall.Signal) error {
-	return errors.Join(s.End(signal), os.RemoveAll(s.dir))
-}
+func (s *Server) Remove(signal syscall.Signal) error { return s.base().Remove(signal) }
 
 // FreePort returns a port of 127.0.0.1 that was free a moment ago.
 func FreePort(t testing.TB) string {

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package servertest
+package launch
 
 import "syscall"
 

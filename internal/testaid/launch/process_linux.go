@@ -1,4 +1,4 @@
-package servertest
+package launch
 
 import "syscall"
 
