@@ -76,11 +76,12 @@ packages: $(NFPM) ## build the archive and the packages for this machine, into b
 	$(RELEASE) $$(go env GOOS)/$$(go env GOARCH)
 	$(CHECKSUMS)
 
-# -short makes rapid try fewer random cases.
+# -short makes rapid try fewer random cases. Tests wait much of the time, so it takes many packages to keep two cores busy;
+# fewer run at once when they start database servers. Their heaps are small, so a higher GOGC costs little memory.
 .PHONY: test
 test: export KEELSON_TIER ?= quick
 test: ## run the quick tests, which need only Go; KEELSON_TIER=gate or full runs more
-	$(GOTEST) -p 3 $(if $(filter quick gate,$(KEELSON_TIER)),-short) ./...
+	GOGC=300 $(GOTEST) -p $(if $(filter quick,$(KEELSON_TIER)),6,3) $(if $(filter quick gate,$(KEELSON_TIER)),-short) ./...
 
 .PHONY: race race-databases
 race: export KEELSON_TIER ?= full

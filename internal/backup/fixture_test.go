@@ -156,12 +156,10 @@ type shippedStore struct {
 func (s *shippedStore) Start(day int) {
 	t, morning := s.T, time.Date(2026, 1, day, 8, 0, 0, 0, time.UTC)
 	s.clock.Store(morning.Unix())
-	var err error
-	s.Server, err = embed.Start(t.Context(), embed.Config{
-		DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}, Logger: testaid.NoLog(), Now: func() time.Time { return time.Unix(s.clock.Load(), 0) },
+	s.Server = clitest.Embed(t, embed.Config{
+		DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}, Now: func() time.Time { return time.Unix(s.clock.Load(), 0) },
 		Backup: embed.BackupConfig{Continuous: s.Location, EncryptTo: s.PublicKey, ContinuousInterval: 10 * time.Millisecond},
 	})
-	testaid.Must(t, err)
 	t.Cleanup(s.Stop)
 	s.Client = clitest.Connect(t, s.Endpoint)
 	s.await(func(last continuous.Timeline) bool {

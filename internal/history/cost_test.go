@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/webdata"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/aged"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -60,6 +61,7 @@ func (d *delivered) Live(ctx context.Context, s past.Selection, revision int64, 
 
 // TestCost counts the values that questions read from a day of 4,000 versions.
 func TestCost(t *testing.T) {
+	tier.Gate(t)
 	ctx, cfg := t.Context(), config(t)
 	day, err := aged.Generate(ctx, cfg, aged.Small)
 	testaid.Must(t, err)

@@ -28,11 +28,17 @@ func AwaitLog(t *testing.T, hook *test.Hook, text string, n int) {
 			return
 		}
 	}
+	t.Fatalf("%q is not logged %d times:\n%s", text, n, LogText(hook))
+}
+
+// LogText returns the whole log.
+func LogText(hook *test.Hook) string {
+	var text strings.Builder
 	for _, e := range hook.AllEntries() {
 		line, _ := e.String()
-		t.Log(line)
+		text.WriteString(line)
 	}
-	t.Fatalf("%q is not logged %d times", text, n)
+	return text.String()
 }
 
 // HasLine reports whether a logged message has text.

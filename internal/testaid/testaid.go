@@ -56,10 +56,11 @@ func NoLog() *logrus.Entry {
 // what describes the condition. Prefer a signal where there is one.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(3 * time.Minute)
+	ctx, cancel := context.WithTimeout(UntilAbort(t), 3*time.Minute)
+	defer cancel()
 	for pause := time.Millisecond; !condition(); pause = min(pause+pause/4, 50*time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out: %s", what)
+		if ctx.Err() != nil {
+			t.Fatalf("gave up waiting: %s", what)
 		}
 		time.Sleep(pause)
 	}
@@ -84,10 +85,10 @@ func ShortDir(t *testing.T) string {
 	return dir
 }
 
-// Context returns a context that expires only if something hangs. Unlike t.Context, it also
-// works during cleanup.
+// Context returns a context that expires only if something hangs or the test is aborted. Unlike t.Context,
+// it also works during cleanup.
 func Context(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(UntilAbort(t), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

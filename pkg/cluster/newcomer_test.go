@@ -19,6 +19,7 @@ type simNewcomer struct {
 // lost, and nodes restart under other addresses. There may be more nodes than --cluster-size says,
 // but fewer than twice as many.
 func TestOneFounder(t *testing.T) {
+	t.Parallel()
 	const size = 3
 	founded := 0
 	for seed := range uint64(1000) {

@@ -44,11 +44,10 @@ func TestGap(t *testing.T) {
 			var minutes atomic.Int64
 			at := func(minute int64) time.Time { return began.Add(time.Duration(minute) * time.Minute).UTC() }
 			testaid.Must(t, os.Mkdir(dir+"/backup", 0o700))
-			s, err := embed.Start(t.Context(), embed.Config{
-				DataDir: dir + "/data", ListenClientURLs: []string{w.Endpoint}, HistoryRetention: 24 * time.Hour, Logger: testaid.NoLog(),
+			s := clitest.Embed(t, embed.Config{
+				DataDir: dir + "/data", ListenClientURLs: []string{w.Endpoint}, HistoryRetention: 24 * time.Hour,
 				Now: func() time.Time { return at(minutes.Load()) }, Backup: embed.BackupConfig{Continuous: dir + "/backup", ContinuousInterval: 20 * time.Millisecond},
 			})
-			testaid.Must(t, err)
 			client := clitest.Connect(t, w.Endpoint)
 			put := func(name, data string) {
 				minutes.Add(1)

@@ -133,11 +133,9 @@ func TestUserWithPrefix(t *testing.T) {
 	if text := page.Get("/object?key=/app/persistentvolumeclaims/shop/c"); !strings.Contains(text, " --user=app --apply") {
 		t.Errorf("the command needs the user, without the password:\n%s", text)
 	}
-	root, err := clientv3.New(clientv3.Config{Endpoints: []string{p.Endpoint(0)}, Username: "root", Password: "secret"})
+	root := clitest.LogIn(t, p.Endpoint(0), "root")
+	_, err := root.Put(t.Context(), "/shared/later", "v")
 	testaid.Must(t, err)
-	_, err = root.Put(t.Context(), "/shared/later", "v")
-	testaid.Must(t, err)
-	testaid.Must(t, root.Close())
 	page.Shows("/shared/later", true)
 
 	p.Stop(1)
@@ -313,10 +311,8 @@ func TestTenantReadsItsHistory(t *testing.T) {
 	s.Remove("/shop/earlier")
 	clitest.AddUsers(t, s.Client)
 	prints(t, clitest.ExitOK, "tenant create shop --user=root:secret --endpoints="+p.Endpoint(0))
-	root, err := clientv3.New(clientv3.Config{Endpoints: []string{p.Endpoint(0)}, Username: "root", Password: "secret"})
-	testaid.Must(t, err)
-	defer root.Close()
-	_, err = root.UserGrantRole(t.Context(), "app", "shop")
+	root := clitest.LogIn(t, p.Endpoint(0), "root")
+	_, err := root.UserGrantRole(t.Context(), "app", "shop")
 	testaid.Must(t, err)
 	_, err = root.Put(t.Context(), "/shop/k", "v")
 	testaid.Must(t, err)

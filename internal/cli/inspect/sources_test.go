@@ -8,7 +8,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
-	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -316,11 +314,7 @@ func TestReadingAcrossRestore(t *testing.T) {
 
 	restored := filepath.Join(t.TempDir(), "data")
 	clitest.MustRun(t, "snapshot", "restore", first, "--data-dir", restored)
-	logger := logrus.New()
-	logger.SetOutput(io.Discard)
-	var err error
-	s.Server, err = embed.Start(t.Context(), embed.Config{DataDir: restored, ListenClientURLs: []string{s.Endpoint}, Logger: logrus.NewEntry(logger)})
-	testaid.Must(t, err)
+	s.Server = clitest.Embed(t, embed.Config{DataDir: restored, ListenClientURLs: []string{s.Endpoint}})
 	defer s.Stop() // before its directory is removed
 	page.Shows("ghost", false)
 	clitest.Prints(t, clitest.ExitOK, "log -n shop --from="+abandoned+" --from="+s.Endpoint, "2.db was left out: it has a higher revision than")
@@ -384,8 +378,13 @@ func TestMistypedSelectionAndSource(t *testing.T) {
 	s.Object("/registry/configmaps/default/app", "v1", "ConfigMap", managed("one", "01"), "")
 	clitest.Prints(t, clitest.ExitOK, "diff --revision=3 --from="+s.Endpoint, "only the namespace default was compared")
 	clitest.Prints(t, clitest.ExitOK, "log --since=2200-01-01T00:00:00Z --from="+s.Endpoint, "no changes found", "use -n or -A")
-	clitest.Prints(t, clitest.ExitFailed, "get cm --from=127.0.0.1:1", "does a server run there")
-	clitest.Prints(t, clitest.ExitUsage, "diff --to=localhost:1 --from="+s.Endpoint, "does a server run there")
+	// On a busy machine, so short a limit can expire before the first attempt to connect.
+	for code, line := range map[int]string{
+		clitest.ExitFailed: "get cm --from=127.0.0.1:0",
+		clitest.ExitUsage:  "diff --to=localhost:0 --from=" + s.Endpoint,
+	} {
+		clitest.Settles(t, code, line+" --dial-timeout=500ms", "does a server run there")
+	}
 }
 
 func TestAtWarnsOfAGap(t *testing.T) {

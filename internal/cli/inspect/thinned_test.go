@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/aged"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -56,6 +57,7 @@ func TestThinned(t *testing.T) {
 
 // TestAgedWeb: a long history is described page by page, from a server and from its directory.
 func TestAgedWeb(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	w := clitest.NewServer(t)
 	w.Stop(syscall.SIGTERM)

@@ -24,6 +24,7 @@ import (
 // TestListenURLs uses every form of URL at once. Client URLs serve gRPC and HTTP, metrics
 // URLs only their own paths.
 func TestListenURLs(t *testing.T) {
+	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	ca.Issue(t, dir, "server") // for a unix socket, a client verifies this name
 	p := clitest.StartProcess(t, dir, nil, "--log-format=json", "--data-dir=data", "--cert-file=server.crt", "--key-file=server.key",

@@ -108,6 +108,7 @@ func TestRemovedNode(t *testing.T) {
 // TestKilledWithRenewals: a renewal that the database lacks survives kill -9, and does not keep
 // snapshot save from reading the directory.
 func TestKilledWithRenewals(t *testing.T) {
+	t.Parallel()
 	const key = "/registry/leases/a"
 	for _, flag := range []string{"--lazy-sync=0", "--lazy-sync=1h", "--initial-cluster=a=unix://DIR/p"} {
 		dir := testaid.ShortDir(t)

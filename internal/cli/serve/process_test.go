@@ -23,6 +23,7 @@ import (
 
 // The check of the configuration itself does not notice a missing file.
 func TestMissingCertificateIsUsage(t *testing.T) {
+	t.Parallel()
 	code, _, stderr := clitest.Exec(t, t.TempDir(), "--listen-client-urls=https://127.0.0.1:0", "--cert-file=none.crt", "--key-file=none.key")
 	if code != clitest.ExitUsage || !strings.Contains(stderr, "none.crt") {
 		t.Errorf("exit code %d, %q", code, stderr)
@@ -59,6 +60,7 @@ func TestFullDiskInACheckpoint(t *testing.T) {
 	if _, err := c.Put(t.Context(), "k", value); err != nil {
 		t.Fatal(err)
 	}
+	p.ExpectExit()
 	// No file may become larger, as if the disk were full.
 	if err := unix.Prlimit(p.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 256 << 10, Max: unix.RLIM_INFINITY}, nil); err != nil {
 		t.Fatal(err)
@@ -84,6 +86,7 @@ func TestFullDiskInACheckpoint(t *testing.T) {
 
 // All acknowledged puts must survive SIGTERM and kill -9 under load.
 func TestNoAcknowledgedPutIsLost(t *testing.T) {
+	t.Parallel()
 	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + filepath.Join(dir, "k.sock")
 	args := []string{"--data-dir", filepath.Join(dir, "data"), "--listen-client-urls", endpoint}

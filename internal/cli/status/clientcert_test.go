@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -42,11 +43,10 @@ func TestRefusedClient(t *testing.T) {
 	clitest.NewServer(t, "--listen-client-urls=unixs://"+dir+"/localhost,unix://"+dir+"/plain",
 		"--cert-file="+dir+"/localhost.crt", "--key-file="+dir+"/localhost.key", "--trusted-ca-file="+dir+"/ca.crt")
 	connect := func(ca *certtest.Authority) *clientv3.Client {
-		client, err := clientv3.New(clientv3.Config{
+		client := etcdtest.Connect(t, clientv3.Config{
 			Endpoints: []string{"unixs://" + dir + "/localhost"},
 			TLS:       &tls.Config{RootCAs: old.Pool(), Certificates: []tls.Certificate{ca.Issue(t, dir, "api")}},
 		})
-		testaid.Must(t, err)
 		testaid.Must(t, clitest.ErrOf(client.Get(t.Context(), "a")))
 		return client
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -102,6 +103,7 @@ func TestWarnings(t *testing.T) {
 
 // TestHeadroom: snapshots and the history leave the kubelet its share, and new snapshots are still made.
 func TestHeadroom(t *testing.T) {
+	tier.Gate(t)
 	t.Parallel()
 	disk := clitest.SmallDisk(t, "96m")
 	flags := []string{"--data-dir=" + disk + "/data", "--history-retention=1h", "--compact-early"}

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -185,10 +185,7 @@ func TestLeakedPasswordAdvice(t *testing.T) {
 		testaid.Must(t, errors.Join(clitest.ErrOf(c.UserAdd(ctx, name, password)), clitest.ErrOf(c.UserGrantRole(ctx, name, "root"))))
 	}
 	login := func(name, password string) *clientv3.Client {
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{s.Endpoint}, Username: name, Password: password, Logger: zap.NewNop()})
-		testaid.Must(t, err)
-		t.Cleanup(func() { _ = c.Close() })
-		return c
+		return etcdtest.Connect(t, clientv3.Config{Endpoints: []string{s.Endpoint}, Username: name, Password: password})
 	}
 	add(s.Client, "root", "root")
 	add(s.Client, "app", "leaked")

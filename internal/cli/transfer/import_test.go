@@ -233,7 +233,7 @@ func TestMoveUsage(t *testing.T) {
 	clitest.PrintsLine(t, clitest.ExitUsage, "URL of kine's datastore", "import", "--dry-run", "--from", "kine:oracle://x")
 	clitest.PrintsLine(t, clitest.ExitFailed, nowhere, "import", "--dry-run", "--from", nowhere)
 	clitest.PrintsLine(t, clitest.ExitFailed, "no server/db/state.db", "import", "--dry-run", "--from", "kine:"+t.TempDir())
-	clitest.PrintsLine(t, clitest.ExitUsage, "127.0.0.1:1", "verify", k3s, "http://127.0.0.1:1")
+	clitest.PrintsLine(t, clitest.ExitUsage, "127.0.0.1:0", "verify", k3s, "http://127.0.0.1:0", "--dial-timeout=10ms")
 	clitest.PrintsLine(t, clitest.ExitUsage, "not a duration", "verify", k3s, "http://127.0.0.1:1", "--dial-timeout=x")
 }
 

@@ -204,7 +204,9 @@ func TestRestoreCluster(t *testing.T) {
 			}
 			if name == "join" { // the others were forgotten
 				others[0].start()
+				others[0].ExpectExit()
 				last.start()
+				last.ExpectExit()
 				last.Says("run keelson restore --rejoin on each")
 				last.Ends()
 				others[0].stop()

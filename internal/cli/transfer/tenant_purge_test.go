@@ -50,7 +50,7 @@ func TestLedgerChecksRights(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := sharedServer(t)
 	clitest.Prints(t, clitest.ExitOK, "purge /app/a /hidden/a --ignore-not-found --yes "+rootAt+endpoint)
-	app, anonymous := logIn(t, endpoint, "app").ActiveConnection(), clitest.Connect(t, endpoint).ActiveConnection()
+	app, anonymous := clitest.LogIn(t, endpoint, "app").ActiveConnection(), clitest.Connect(t, endpoint).ActiveConnection()
 	own, err := ledger.List(t.Context(), app, pack.Ranges{{From: "/app/", End: "/app0"}})
 	if keys := own.Ranges(); err != nil || !keys.Has("/app/a") || keys.Has("/hidden/a") {
 		t.Errorf("a user's own purges: %v, %v", keys, err)

@@ -51,14 +51,7 @@ var progressNotice = regexp.MustCompile(`(?m)^keelson: (waiting for|saving:|read
 func sharedServer(t *testing.T) (endpoint string, root *clientv3.Client) {
 	endpoint = clitest.NewServer(t).Endpoint
 	clitest.AddUsers(t, clitest.Connect(t, endpoint))
-	return endpoint, logIn(t, endpoint, "root")
-}
-
-func logIn(t *testing.T, endpoint, user string) *clientv3.Client {
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Username: user, Password: "secret"})
-	testaid.Must(t, err)
-	t.Cleanup(func() { _ = c.Close() })
-	return c
+	return endpoint, clitest.LogIn(t, endpoint, "root")
 }
 
 const rootAt = "--user=root:secret --endpoints="
@@ -136,7 +129,7 @@ func TestTenantMoveWithPassword(t *testing.T) {
 	from, _ := sharedServer(t)
 	to := clitest.StartPair(t).Endpoint(0) // a cluster, whose leader may be the other node
 	clitest.AddUsers(t, clitest.Connect(t, to))
-	root := logIn(t, to, "root")
+	root := clitest.LogIn(t, to, "root")
 	grantRead(t, root, "viewer", "/", "0")
 	const move = "tenant move shop --to-user=root:secret --to=$TO $ROOT"
 	newRecorder(t, "$ROOT", rootAt+from, "$FROM", from, "$TO", to).run("tenant create shop $ROOT", move, move)
@@ -146,6 +139,6 @@ func TestTenantMoveWithPassword(t *testing.T) {
 	testaid.Must(t, err)
 	_, err = root.UserGrantRole(t.Context(), "shop", "shop")
 	testaid.Must(t, err)
-	_, err = logIn(t, to, "shop").Put(t.Context(), "/shop/k", "v")
+	_, err = clitest.LogIn(t, to, "shop").Put(t.Context(), "/shop/k", "v")
 	testaid.Must(t, err)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -53,6 +54,7 @@ func (m *machine) settled(onKeelson bool) {
 
 // TestFaults interrupts a migration at each point. The machine checks all along that no write is lost.
 func TestFaults(t *testing.T) {
+	tier.Gate(t)
 	snapshot := newSnapshot(t)
 	for name, old := range layouts {
 		for _, fault := range []string{"fails once", "keeps failing", "killed", "rebooted", "rebooted and reversed"} {

@@ -3,12 +3,14 @@ package clitest
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,6 +40,7 @@ const beCommand = "KEELSON_TEST_BE_THE_COMMAND"
 
 // Main is the TestMain of every package that starts keelson as a child.
 func Main(m *testing.M) {
+	debug.SetGCPercent(400) // the heaps are small; a server soon applies its own policy
 	if os.Getenv(beCommand) != "" {
 		_ = os.Unsetenv(beCommand)
 		os.Exit(cmd.Execute(os.Args[1:]))
@@ -66,8 +69,8 @@ func Exec(t *testing.T, dir string, args ...string) (code int, stdout, stderr st
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	patience := time.AfterFunc(2*time.Minute, func() { _ = cmd.Process.Signal(syscall.SIGQUIT) }) // it then prints the stacks of its goroutines
-	defer patience.Stop()
+	stop := context.AfterFunc(testaid.Context(t), func() { _ = cmd.Process.Signal(syscall.SIGQUIT) }) // it then prints its goroutines
+	defer stop()
 	err := cmd.Wait()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
@@ -137,7 +140,9 @@ func BelongTo(t *testing.T, uid int, dir string) {
 func Run(t *testing.T, environ []string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code = cmd.Run(t.Context(), args, environ, &out, &errs)
+	overdue := time.AfterFunc(5*time.Minute, func() { testaid.Abort(t, "keelson %s hangs", strings.Join(args, " ")) })
+	defer overdue.Stop()
+	code = cmd.Run(testaid.UntilAbort(t), args, environ, &out, &errs)
 	return out.String(), errs.String(), code
 }
 
@@ -161,6 +166,7 @@ const Warned = "No problem found"
 // as for testaid.Shows. Runs of spaces count as one.
 func Settles(t *testing.T, code int, line string, texts ...string) string {
 	t.Helper()
+	running := testaid.UntilAbort(t)
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		args := strings.Fields(line)
 		if time.Since(began) > 30*time.Second { // the machine is busy
@@ -171,7 +177,7 @@ func Settles(t *testing.T, code int, line string, texts ...string) string {
 		if got == code && testaid.Shows(t, flat, texts...) {
 			return stdout
 		}
-		if time.Since(began) > 3*time.Minute {
+		if time.Since(began) > 3*time.Minute || running.Err() != nil {
 			t.Fatalf("keelson %s: exit code %d, want %d and %q:\n%s%s", line, got, code, texts, stdout, stderr)
 		}
 	}

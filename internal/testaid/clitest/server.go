@@ -1,123 +1,21 @@
 package clitest
 
 import (
-	"bufio"
-	"bytes"
+	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
-	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
-
-// Process is a running server.
-type Process struct {
-	*exec.Cmd
-	t     *testing.T
-	lines chan string // of its log; closed at its end
-	log   bytes.Buffer
-	mu    sync.Mutex // guards log
-}
-
-// Says waits until the log contains text, and returns that line.
-func (p *Process) Says(text string) string {
-	p.t.Helper()
-	deadline := time.After(2 * time.Minute)
-	for {
-		select {
-		case line, ok := <-p.lines:
-			if !ok {
-				p.t.Fatalf("it ended without saying %q", text)
-			}
-			if strings.Contains(line, text) {
-				return line
-			}
-		case <-deadline:
-			p.t.Fatalf("it does not say %q", text)
-		}
-	}
-}
-
-// AwaitLog is like Says, but also finds the lines that Says has skipped. A background job may
-// log before or after Ready.
-func (p *Process) AwaitLog(text string) {
-	p.t.Helper()
-	if !p.Logged(text) {
-		p.Says(text)
-	}
-}
-
-// Signal sends s to the process.
-func (p *Process) Signal(s syscall.Signal) {
-	p.t.Helper()
-	if err := p.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// Ends waits for the end of the process and returns its exit code, or -1 after a signal.
-func (p *Process) Ends() int {
-	p.t.Helper()
-	overdue := time.AfterFunc(2*time.Minute, func() { _ = p.Process.Signal(syscall.SIGQUIT) }) // it then logs its goroutines
-	for range p.lines {                                                                        // the pipe must be empty before Wait
-	}
-	if !overdue.Stop() {
-		p.t.Error("the process does not exit")
-	}
-	_ = p.Wait()
-	return p.ProcessState.ExitCode()
-}
-
-// Logged reports whether the log contains text so far.
-func (p *Process) Logged(text string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return strings.Contains(p.log.String(), text)
-}
-
-// StartProcess starts a server, which is killed when the test ends.
-func StartProcess(t *testing.T, dir string, env []string, args ...string) *Process {
-	t.Helper()
-	p := &Process{Cmd: Command(dir, args...), t: t, lines: make(chan string, 10000)}
-	p.Env = append(p.Env, env...)
-	stderr, err := p.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(p.lines)
-		for scan := bufio.NewScanner(stderr); scan.Scan(); {
-			p.mu.Lock()
-			p.log.WriteString(scan.Text() + "\n")
-			p.mu.Unlock()
-			p.lines <- scan.Text()
-		}
-	}()
-	t.Cleanup(func() {
-		if p.ProcessState == nil {
-			_ = p.Process.Kill()
-			_ = p.Wait()
-		}
-		if t.Failed() {
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			t.Logf("log of pid %d:\n%s", p.Process.Pid, p.log.String())
-		}
-	})
-	return p
-}
 
 // Ready is logged when a server has started.
 const Ready = "ready to serve client requests"
@@ -125,7 +23,32 @@ const Ready = "ready to serve client requests"
 // Connect returns a client that is closed when the test ends.
 func Connect(t *testing.T, endpoint string) *clientv3.Client {
 	t.Helper()
-	return etcdtest.Connect(t, clientv3.Config{Endpoints: []string{endpoint}})
+	return connect(t, clientv3.Config{Endpoints: []string{endpoint}})
+}
+
+func connect(t *testing.T, cfg clientv3.Config) *clientv3.Client {
+	t.Helper()
+	// By default, gRPC waits a second or more before it connects to a restarted server.
+	promptly := grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.2, MaxDelay: time.Second}, MinConnectTimeout: time.Minute,
+	})
+	cfg.DialOptions = []grpc.DialOption{promptly, grpc.WithChainUnaryInterceptor(abortOnHang(t))}
+	return etcdtest.Connect(t, cfg)
+}
+
+// abortOnHang limits each call, because etcd's client waits for a missing server forever.
+func abortOnHang(t *testing.T) grpc.UnaryClientInterceptor {
+	return func(ctx context.Context, method string, in, out any, c *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		overdue := time.AfterFunc(3*time.Minute, func() { testaid.Abort(t, "%s does not answer %s", c.Target(), method) })
+		defer overdue.Stop()
+		return call(ctx, method, in, out, c, opts...)
+	}
+}
+
+// LogIn is Connect for a user of AddUsers.
+func LogIn(t *testing.T, endpoint, user string) *clientv3.Client {
+	t.Helper()
+	return connect(t, clientv3.Config{Endpoints: []string{endpoint}, Username: user, Password: "secret"})
 }
 
 // Pair is a cluster of two nodes, so that either one alone has no majority. Node 0 also

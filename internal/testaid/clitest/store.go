@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -99,16 +103,32 @@ func (s *Store) Save(dir string, revision, hour int) (name string) {
 	return name
 }
 
+// Embed starts a server in this process, which stops when the test ends. If it fails, the test is aborted.
+func Embed(t *testing.T, cfg embed.Config) *embed.Server {
+	t.Helper()
+	logger, hook := test.NewNullLogger()
+	cfg.Logger = logrus.NewEntry(logger)
+	cfg.BcryptCost = uint(auth.MinCost) // on a busy machine, the default cost exceeds the time limit of a login
+	server, err := embed.Start(t.Context(), cfg)
+	testaid.Must(t, err)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if err := server.Wait(); err != nil {
+			testaid.Abort(t, "a server exited unexpectedly: %v, with this log:\n%s", err, testaid.LogText(hook))
+		}
+	})
+	t.Cleanup(watching.Wait)
+	return server
+}
+
 // NewStore starts a server in this process.
 func NewStore(t *testing.T) *Store {
 	t.Helper()
 	dir := testaid.ShortDir(t)
 	s := &Store{T: t, Dir: filepath.Join(dir, "data"), Endpoint: "unix://" + dir + "/k.sock"}
-	cfg := embed.Config{DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}, Logger: testaid.NoLog()}
+	cfg := embed.Config{DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}}
 	cfg.Now = func() time.Time { return time.Unix(0, 0) } // only the objects have times
-	var err error
-	s.Server, err = embed.Start(t.Context(), cfg)
-	testaid.Must(t, err)
+	s.Server = Embed(t, cfg)
 	t.Cleanup(s.Stop)
 	s.Client = Connect(t, s.Endpoint)
 	return s

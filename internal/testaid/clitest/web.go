@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"bufio"
+	"context"
 	"html"
 	"io"
 	"net/http"
@@ -59,13 +60,15 @@ func Visit(t *testing.T, from string, args ...string) *Visitor {
 	cmd := Command(t.TempDir(), append([]string{"web", "--from=" + from, "--listen=127.0.0.1:0"}, args...)...)
 	out, err := cmd.StdoutPipe()
 	testaid.Must(t, err)
-	testaid.Must(t, cmd.Start())
+	p := start(t, cmd)
 	t.Cleanup(func() {
-		testaid.Must(t, cmd.Process.Signal(syscall.SIGINT))
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("keelson web ends with %v", err)
+		p.Signal(syscall.SIGINT)
+		if p.Ends() != ExitOK {
+			t.Errorf("keelson web ends with %v", p.ProcessState)
 		}
 	})
+	stop := context.AfterFunc(testaid.Context(t), func() { _ = out.Close() })
+	defer stop()
 	line, err := bufio.NewReader(out).ReadString('\n')
 	testaid.Must(t, err)
 	address, err := url.Parse(strings.TrimSpace(line))

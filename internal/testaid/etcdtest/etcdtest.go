@@ -2,9 +2,11 @@
 package etcdtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,15 +17,19 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
-// Connect returns a quiet client that is closed when the test ends.
+// Connect returns a quiet client that is closed when the test ends or is aborted.
 func Connect(t *testing.T, cfg clientv3.Config) *clientv3.Client {
 	t.Helper()
 	cfg.Logger = zap.NewNop()
+	running := testaid.UntilAbort(t)
+	cfg.Context = cmp.Or(cfg.Context, running) // for the login
 	c, err := clientv3.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() })
+	disconnect := sync.OnceFunc(func() { _ = c.Close() })
+	context.AfterFunc(running, disconnect)
+	t.Cleanup(disconnect)
 	return c
 }
 
