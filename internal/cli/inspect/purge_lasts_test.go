@@ -169,6 +169,25 @@ func TestPurgedValueInLaterCopy(t *testing.T) {
 	}
 }
 
+// TestUndeleteWarnsOfRevived: a join has closed its connection to the server by the time of the warning.
+func TestUndeleteWarnsOfRevived(t *testing.T) {
+	t.Parallel()
+	w, s := withHistory(t)
+	from := " -n shop --from=" + w.Endpoint
+	putSecret(s, "shop/db", leaked)
+	earlier := s.Save(t.TempDir(), 2, 1)
+	putSecret(s, "shop/db", "bmV3")
+	prints(t, clitest.ExitOK, "purge secret/db --yes"+from)
+	w.Stop(syscall.SIGTERM)
+	prints(t, clitest.ExitOK, "restore --yes "+earlier+" --data-dir="+w.Dir+"/data")
+	w.Restart(t, "--history-retention=1h")
+	clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
+	s.Remove(secretKey)
+	for _, backup := range []string{"", " --from=" + earlier} {
+		prints(t, clitest.ExitOK, "undelete secret/db --show-secrets"+from+backup, "a purged value that has returned")
+	}
+}
+
 // TestMirroredPurge copies a record as make-mirror does.
 func TestMirroredPurge(t *testing.T) {
 	t.Parallel()

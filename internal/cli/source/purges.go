@@ -59,6 +59,7 @@ func (m *purgeMask) apply(ctx context.Context, f part, r past.Reader) past.Reade
 		purges, err := m.all.Purges(ctx)
 		m.add(purges, err)
 		m.complete = err == nil
+		m.all.joinedPurges = append(m.all.joinedPurges, purges...)
 		return r
 	}
 	if f.Kind == cli.KindData {
@@ -85,7 +86,10 @@ func (o *Reader) Purges(ctx context.Context) (purge.List, error) {
 
 // WarnOfRevived is for commands that write past versions back.
 func (o *Reader) WarnOfRevived(ctx context.Context) {
-	purges, _ := o.Purges(ctx) // status reports them too
+	purges := o.joinedPurges
+	if !o.Joined {
+		purges, _ = o.Purges(ctx) // status reports them too
+	}
 	for _, keys := range purges.RevivedRanges() {
 		s := past.In(past.Range(keys))
 		s.Pick = past.PickIndex

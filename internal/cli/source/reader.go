@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -40,6 +41,8 @@ type Reader struct {
 	session    *Session    // nil without a server
 	unarchived bool        // keelson's data has no retained history
 	timelines  []*timeline // those of continuous backups that were read
+
+	joinedPurges purge.List // of the servers in a join, which has closed their sessions
 }
 
 // Targets resolves the arguments of the command; see query.Store.FindOrDefault.
