@@ -120,6 +120,7 @@ func TestTenants(t *testing.T) {
 					}
 				}
 			}
+			e.transcript("- login root r") // on a busy machine, its unused token has expired
 			for _, name := range names {
 				e.transcript(own("OWN", name).Replace("root get /OWN/ /OWN0 → /OWN/key\nroot user OWN → [\"OWN\"]\nroot role OWN → RW[\"/OWN/\",\"/OWN0\")"))
 			}
