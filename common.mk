@@ -26,11 +26,11 @@ help:
 # $(call conda,DIRECTORY,PACKAGES,VARIABLE) installs programs. VARIABLE can name them instead.
 define conda
 @command -v micromamba >/dev/null || { echo "micromamba is missing: install it, or set $3" >&2; exit 1; }
-micromamba create -y -q -p $(KEELSON_CACHE)/$1 -c conda-forge $2
+micromamba create -y -q -p $1 -c conda-forge $2
 endef
 
 MINIO_VERSION = 2025.01.20
 KEELSON_MINIO ?= $(KEELSON_CACHE)/minio-$(MINIO_VERSION)/bin/minio
 
 $(KEELSON_CACHE)/minio-%/bin/minio:
-	$(call conda,minio-$*,minio-server=$*,KEELSON_MINIO)
+	$(call conda,$(KEELSON_CACHE)/minio-$*,minio-server=$*,KEELSON_MINIO)

@@ -103,7 +103,7 @@ steady: ## compare disk wear and memory at 5 and 50 updates a second; needs root
 	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -readme README.md steady
 
 $(KEELSON_CACHE)/kubernetes-server-%/bin:
-	$(call conda,kubernetes-server-$*,kubernetes-server=$*,KEELSON_KUBERNETES_BIN)
+	$(call conda,$(KEELSON_CACHE)/kubernetes-server-$*,kubernetes-server=$*,KEELSON_KUBERNETES_BIN)
 
 LITESTREAM_VERSION = 0.5.10
 KEELSON_LITESTREAM ?= $(KEELSON_CACHE)/litestream-$(LITESTREAM_VERSION)/bin/litestream
@@ -122,7 +122,7 @@ backup-traffic: $(KEELSON_MINIO) $(KEELSON_LITESTREAM) ## count the continuous b
 	$(BENCH_BACKUP) traffic
 
 $(KEELSON_CACHE)/litestream-%/bin/litestream:
-	$(call conda,litestream-$*,litestream=$*,KEELSON_LITESTREAM)
+	$(call conda,$(KEELSON_CACHE)/litestream-$*,litestream=$*,KEELSON_LITESTREAM)
 
 .PHONY: postgres
 postgres: ## compare keelson with kine on PostgreSQL (2 minutes)

@@ -115,23 +115,26 @@ gray:
 managed patroni:
 	cd apiserver && $(GOTEST) -timeout 60m $(call marked,$@) .
 
+# Under root, a database server runs as another user, who cannot read root's cache.
+DATABASES := $(if $(filter 0,$(shell id -u)),/var/cache/keelson-tests,$(KEELSON_CACHE))
+
 # Each variable can name the directory of a server's programs: MySQL 8.4 or newer, MySQL 5.7, and PostgreSQL 12.
-MYSQL_BIN = $(or $(KEELSON_MYSQL_BIN),$(KEELSON_CACHE)/mysql-8.4/bin)
-KEELSON_OLD_MYSQL_BIN ?= $(KEELSON_CACHE)/old-mysql-5.7/bin
-KEELSON_OLD_POSTGRES_BIN ?= $(KEELSON_CACHE)/old-postgres-12/bin
+MYSQL_BIN = $(or $(KEELSON_MYSQL_BIN),$(DATABASES)/mysql-8.4/bin)
+KEELSON_OLD_MYSQL_BIN ?= $(DATABASES)/old-mysql-5.7/bin
+KEELSON_OLD_POSTGRES_BIN ?= $(DATABASES)/old-postgres-12/bin
 
 servers: $(MYSQL_BIN) $(KEELSON_OLD_MYSQL_BIN) $(KEELSON_OLD_POSTGRES_BIN)
 	cd .. && KEELSON_MYSQL_BIN=$< KEELSON_OLD_MYSQL_BIN=$(KEELSON_OLD_MYSQL_BIN) KEELSON_OLD_POSTGRES_BIN=$(KEELSON_OLD_POSTGRES_BIN) \
 		$(GOTEST) ./internal/storage/sqllog
 
-$(KEELSON_CACHE)/mysql-%/bin:
-	$(call conda,mysql-$*,mysql-server=$* mysql-client=$*,KEELSON_MYSQL_BIN)
+$(DATABASES)/mysql-%/bin:
+	$(call conda,$(DATABASES)/mysql-$*,mysql-server=$* mysql-client=$*,KEELSON_MYSQL_BIN)
 
-$(KEELSON_CACHE)/old-mysql-%/bin:
-	$(call conda,old-mysql-$*,mysql=$*,KEELSON_OLD_MYSQL_BIN)
+$(DATABASES)/old-mysql-%/bin:
+	$(call conda,$(DATABASES)/old-mysql-$*,mysql=$*,KEELSON_OLD_MYSQL_BIN)
 
-$(KEELSON_CACHE)/old-postgres-%/bin:
-	$(call conda,old-postgres-$*,postgresql=$*,KEELSON_OLD_POSTGRES_BIN)
+$(DATABASES)/old-postgres-%/bin:
+	$(call conda,$(DATABASES)/old-postgres-$*,postgresql=$*,KEELSON_OLD_POSTGRES_BIN)
 
 minio: $(KEELSON_MINIO)
 	cd .. && KEELSON_MINIO=$< $(GOTEST) $(call marked,$@) ./internal/backup/continuous
@@ -156,13 +159,13 @@ argocd: $(KEELSON_ARGOCD_BIN)
 		-exec $(ROOT)/.ci/isolated .
 
 $(KEELSON_CACHE)/argocd-%/bin:
-	$(call conda,argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
+	$(call conda,$(KEELSON_CACHE)/argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
 
 browser: $(KEELSON_HELM)
 	cd apiserver && KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/helm-%/bin/helm:
-	$(call conda,helm-$*,kubernetes-helm=$*,KEELSON_HELM)
+	$(call conda,$(KEELSON_CACHE)/helm-$*,kubernetes-helm=$*,KEELSON_HELM)
 
 NODE_KUBERNETES_VERSION = 1.34.3
 KEELSON_NODE_BIN ?= $(KEELSON_CACHE)/kubernetes-node-$(NODE_KUBERNETES_VERSION)/bin
@@ -173,7 +176,7 @@ node: $(call path,$(KEELSON_NODE_BIN))
 	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< $(GOTEST) -timeout 3h -v -run '$(RUN)' ./node
 
 $(KEELSON_CACHE)/kubernetes-node-%/bin:
-	$(call conda,kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
+	$(call conda,$(KEELSON_CACHE)/kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
 
 .PHONY: noise
 noise: ## run a noisy control plane on a small disk for KEELSON_SOAK; needs root (half an hour)

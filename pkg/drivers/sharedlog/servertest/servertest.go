@@ -65,10 +65,14 @@ func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if server, ok := any(s).(embedsServer); ok {
+	server, launched := any(s).(embedsServer)
+	if launched {
 		server.base().OnCrash(launch.FailTest(t))
 	}
 	t.Cleanup(func() {
+		if launched && t.Failed() { // a client can notice a crash before the process has exited
+			t.Logf("end of the database's log:\n%s", launch.Tail(server.base().LogFile(), 25))
+		}
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
