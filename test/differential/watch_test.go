@@ -292,9 +292,9 @@ func (s *sequence) toBoth(st *stream, r *pb.WatchRequest) {
 	}
 }
 
-// catchUp waits until none of etcd's watchers is behind: a compaction could still cancel
-// such a watcher. etcd brings all of them up to date in one round, so the event of a
-// newer watcher shows that the round is over.
+// catchUp waits until no watcher is behind: a compaction could still cancel such a watcher,
+// and its stream reports no progress. etcd brings all of them up to date in one round, so the
+// event of a newer watcher shows that the round is over.
 func (s *sequence) catchUp() {
 	if !s.past {
 		return
@@ -318,6 +318,14 @@ func (s *sequence) catchUp() {
 			s.fatalf("%v", err)
 		}
 		events = len(resp.Events)
+	}
+	// A watcher whose filters drop all events shows nothing while it catches up.
+	deadline := time.Now().Add(2 * time.Minute)
+	for !strings.Contains(s.keelson.watched.srv.Metrics(), "\netcd_debugging_mvcc_slow_watcher_total 0\n") {
+		if time.Now().After(deadline) {
+			s.fatalf("a watcher of keelson stays behind")
+		}
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
