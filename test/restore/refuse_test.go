@@ -323,10 +323,11 @@ func TestInterrupted(t *testing.T) {
 		t.Errorf("one of both never came out: %v", outcomes)
 	}
 	files, err := os.ReadDir(dataDir(srv))
-	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool { // complete copies of the replaced data
-		return strings.HasPrefix(f.Name(), "before-restore-") && !strings.Contains(f.Name(), ".part-")
+	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool {
+		isCompleteCopy := strings.HasPrefix(f.Name(), "before-restore-") && !strings.Contains(f.Name(), ".part-")
+		return isCompleteCopy || slices.Contains([]string{"keelson.db", "keelson.db.lock", "member", "snapshot-id"}, f.Name())
 	})
-	if err != nil || len(files) > 3 {
+	if err != nil || len(files) > 0 {
 		t.Errorf("left in the data directory: %v, %v", files, err)
 	}
 }
