@@ -77,11 +77,12 @@ packages: $(NFPM) ## build the archive and the packages for this machine, into b
 	$(CHECKSUMS)
 
 # -short makes rapid try fewer random cases. Tests wait much of the time, so it takes many packages to keep two cores busy;
-# fewer run at once when they start database servers. Their heaps are small, so a higher GOGC costs little memory.
+# fewer run at once when they start database servers. GOGC speeds up the linker, but would turn off the server's own policy.
 .PHONY: test
 test: export KEELSON_TIER ?= quick
 test: ## run the quick tests, which need only Go; KEELSON_TIER=gate or full runs more
-	GOGC=300 $(GOTEST) -p $(if $(filter quick,$(KEELSON_TIER)),6,3) $(if $(filter quick gate,$(KEELSON_TIER)),-short) ./...
+	GOGC=300 $(GOTEST) -exec 'env -u GOGC' -p $(if $(filter quick,$(KEELSON_TIER)),6,3) \
+		$(if $(filter quick gate,$(KEELSON_TIER)),-short) ./...
 
 .PHONY: race race-databases
 race: export KEELSON_TIER ?= full

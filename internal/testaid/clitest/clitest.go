@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
@@ -40,7 +41,9 @@ const beCommand = "KEELSON_TEST_BE_THE_COMMAND"
 
 // Main is the TestMain of every package that starts keelson as a child.
 func Main(m *testing.M) {
-	debug.SetGCPercent(400) // the heaps are small; a server soon applies its own policy
+	if !tier.Runs("gate") { // the heaps of quick tests are small; a server soon applies its own policy
+		debug.SetGCPercent(400)
+	}
 	if os.Getenv(beCommand) != "" {
 		_ = os.Unsetenv(beCommand)
 		os.Exit(cmd.Execute(os.Args[1:]))
