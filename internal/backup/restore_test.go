@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +44,38 @@ func TestNewerSnapshotIsMentioned(t *testing.T) {
 	}
 	server := clitest.StartProcess(t, p.dir, p.env, "--data-dir=new", "--machine-name=new", "--continuous-backup="+location, "--restore-if-empty", "--listen-client-urls=unix://"+p.dir+"/k.sock")
 	server.Says("is newer than the restored state")
+}
+
+// TestStartupTakesNewerSnapshot: the continuous backup stopped before the data was lost, but the snapshots went on.
+func TestStartupTakesNewerSnapshot(t *testing.T) {
+	t.Parallel()
+	for state, want := range map[string]string{"intact": "ab", "damaged": "a"} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			p, location := stoppedBackup(t)
+			data, snapshots := "--data-dir="+p.dir+"/old", "--snapshot-dir="+p.dir+"/snapshots"
+			server, c := p.serve(data, snapshots, "--snapshot-schedule=@every 1s", "--continuous-backup="+p.dir+"/elsewhere")
+			put, err := c.Put(t.Context(), "b", "")
+			testaid.Must(t, err)
+			newer := func() []string {
+				files, _ := filepath.Glob(fmt.Sprintf("%s/snapshots/keelson-*-%d-*.db", p.dir, put.Header.Revision))
+				return files
+			}
+			testaid.Eventually(t, "a snapshot has the key", func() bool { return len(newer()) > 0 })
+			kill(server)
+			testaid.Must(t, os.RemoveAll(p.dir+"/old"))
+			if state == "damaged" {
+				for _, file := range newer() {
+					testaid.Must(t, os.Truncate(file, 100))
+				}
+			}
+
+			_, c = p.serve(data, snapshots, "--snapshot-schedule=@yearly", "--continuous-backup="+location, "--restore-if-empty")
+			p.expect(c, want)
+			p.put(c, location, "c")
+			p.expectBackup(location, want+"c")
+		})
+	}
 }
 
 func TestRestoreUsesEndpointOfConfigFile(t *testing.T) {

@@ -17,14 +17,14 @@ type Request struct {
 	AnyStore bool           // the only store that has snapshots, in place of Store
 	Writer   lineage.Writer
 
-	// PreferLog takes the continuous backup, if there is one, and only warns of a newer snapshot.
-	PreferLog bool
+	// KeepLog requires the state of the continuous backup, if there is one, even if a snapshot is newer.
+	KeepLog bool
 }
 
 // IsExact reports whether only a continuous backup can have the state.
 func (r Request) IsExact() bool { return r.Revision != 0 || r.Timeline != 0 }
 
-// Picked is a state of the continuous backup, or else a snapshot.
+// Picked is a state of the continuous backup, or a snapshot. With KeepLog it can be both, and the snapshot is then newer.
 type Picked struct {
 	State   *continuous.Source
 	File    string
@@ -47,17 +47,10 @@ func (e *RivalError) Error() string {
 	return fmt.Sprintf("%s has the highest revision, but %s was made later", e.NewestFile, e.RivalFile)
 }
 
-// Pick returns the newer of a store's snapshot and continuous backup. If that one is unusable,
-// the operator must name another, since it would lose more.
+// Pick returns the newer of a store's snapshot and continuous backup.
 func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
-	if b.Log != nil && r.PreferLog {
-		if p.State, err = b.Log.Read(ctx, r.Query); err == nil {
-			b.Log.WarnOfSnapshots(p.State)
-		}
-		return p, err
-	}
 	p, err = b.readLog(ctx, r)
-	if err != nil && (r.IsExact() || !errors.Is(err, continuous.ErrOutside)) {
+	if err != nil && (r.IsExact() || r.KeepLog || !errors.Is(err, continuous.ErrOutside)) {
 		return p, err
 	}
 	best, rival := b.newestSnapshot(r)
@@ -65,8 +58,10 @@ func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
 		if r.IsExact() || rival.ID != "" || best.Revision <= state.State().Revision || best.Time.Before(state.Time) {
 			return p, nil
 		}
-		_ = state.Close() // a temporary file
-		p.State = nil
+		if !r.KeepLog {
+			_ = state.Close() // a temporary file
+			p.State = nil
+		}
 	}
 	switch {
 	case r.IsExact():
@@ -86,7 +81,7 @@ func (b *Backups) readLog(ctx context.Context, r Request) (p Picked, err error) 
 		return p, nil
 	}
 	own, last := b.TimelineOf(r.Store)
-	if !last && r.Store.Exists() && len(b.Timelines) > 0 && !r.IsExact() {
+	if !last && !r.KeepLog && r.Store.Exists() && len(b.Timelines) > 0 && !r.IsExact() {
 		other := b.Timelines[len(b.Timelines)-1]
 		if r.At.IsZero() || b.Relation(r.Writer, other.Series) != lineage.Own {
 			p.Ignored = other
@@ -97,6 +92,9 @@ func (b *Backups) readLog(ctx context.Context, r Request) (p Picked, err error) 
 		}
 	}
 	p.State, err = b.Log.Read(ctx, r.Query)
+	if err == nil && r.KeepLog {
+		b.Log.WarnOfSnapshots(p.State)
+	}
 	return p, err
 }
 

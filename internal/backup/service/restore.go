@@ -156,28 +156,38 @@ func (s *Service) open(ctx context.Context, f *found) (none restore.Source, done
 		}
 	}
 	query := continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}}
-	picked, err := f.Pick(ctx, restore.Request{Query: query, Store: f.start.Record, PreferLog: true})
+	picked, err := f.Pick(ctx, restore.Request{Query: query, Store: f.start.Record, KeepLog: true})
 	if errors.As(err, new(*restore.RivalError)) {
 		err = fmt.Errorf("%w: pass the right one to keelson restore", err)
 	}
 	if err != nil {
 		return none, "", err
 	}
-	if state := picked.State; state != nil {
-		if s.snapshotStore != nil && s.Dir != s.Continuous { // no reason to fail: it may be ahead by a few lease renewals
-			state.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
+	state := picked.State
+	if picked.File != "" {
+		log := log.WithField("backup", picked.File)
+		log.Info("there is no data; reading the newest snapshot")
+		file, err := s.openSnapshot(ctx, picked.File)
+		fallsBack := err != nil && state != nil && !objstore.IsUnreachable(err) // the caller waits for a bucket
+		if state != nil && !fallsBack {
+			_ = state.Close() // a temporary file
 		}
-		for _, warning := range state.Warnings {
-			log.Warn(warning)
+		if err == nil {
+			return restore.FromFile(file, picked.File, f.Catalog), "restored the snapshot", nil
 		}
-		return restore.FromLog(state, f.LogAt, f.Catalog), "restored the continuous backup", nil
+		if !fallsBack {
+			return none, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", picked.File, err)
+		}
+		// It may be ahead by only a few lease renewals, and its disk may have died with the data.
+		log.WithError(err).Warn("the newest snapshot is unusable; restoring the continuous backup")
 	}
-	log.WithField("backup", picked.File).Info("there is no data; reading the newest snapshot")
-	file, err := s.openSnapshot(ctx, picked.File)
-	if err != nil {
-		return none, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", picked.File, err)
+	if s.snapshotStore != nil && s.Dir != s.Continuous {
+		state.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
 	}
-	return restore.FromFile(file, picked.File, f.Catalog), "restored the snapshot", nil
+	for _, warning := range state.Warnings {
+		log.Warn(warning)
+	}
+	return restore.FromLog(state, f.LogAt, f.Catalog), "restored the continuous backup", nil
 }
 
 func (s *Service) snapshotPath(c lineage.Catalog, name inventory.Snapshot) string {

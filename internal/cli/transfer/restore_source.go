@@ -96,7 +96,7 @@ func tryAnother(err error) error {
 	return advice.Hint(err, "\nkeelson snapshot list shows the backups, and keelson restore SOURCE restores the one that you name")
 }
 
-// openBest opens the backup of the chosen store.
+// openBest opens the newest backup of the chosen store. If that is unusable, the user must name another, since it would lose more.
 func (r *recovery) openBest(ctx context.Context, c catalog, choice lineage.Choice, q continuous.Query) (none restore.Source, err error) {
 	q.Aside = r.to.TempDir()
 	request := restore.Request{Query: q, Store: choice.Record, Writer: r.Writer}

@@ -103,7 +103,7 @@ func (c catalog) newestSnapshot(ctx context.Context, at time.Time) (string, erro
 func (r *restoreCommand) readContinuous(ctx context.Context, cmd *cobra.Command, c catalog, to cli.Location) (restore.Source, error) {
 	defer waiting.For(ctx, "reading the backup: it is large, or its storage is slow").End()
 	r.query.Aside = to.TempDir()
-	picked, err := c.Pick(ctx, restore.Request{Query: r.query, PreferLog: true})
+	picked, err := c.Pick(ctx, restore.Request{Query: r.query, KeepLog: true})
 	if err != nil {
 		return restore.Source{}, fmt.Errorf("nothing was changed: %w", err)
 	}
