@@ -54,6 +54,10 @@ func whyRefused(path, dir string) string {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Sprintf("keelson runs as user %s, which may not create the directory: create it as root: install -d -m 700 -o %s %s", me, me, place)
 	}
+	if owner := ownerOf(dir); owner != "" && owner != me && owner != userName(0) { // chown would take the data from its server
+		return fmt.Sprintf("%[1]s belongs to user %[2]s, but keelson runs as %[3]s: run it as %[2]s, or with sudo. "+
+			"Only if the server itself now runs as %[3]s, change the owner as root: chown -R %[3]s: %[4]s", dir, owner, me, place)
+	}
 	for _, at := range []string{path, filepath.Dir(path), dir} {
 		if owner := ownerOf(at); owner != "" && owner != me {
 			return fmt.Sprintf("%s belongs to user %s, but keelson runs as %s: change the owner as root: chown -R %s: %s", at, owner, me, me, place)

@@ -46,13 +46,14 @@ func TestExplain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, dir := range []string{"root's", "closed/in", "open", "locked"} {
+	for _, dir := range []string{"root's", "closed/in", "open", "locked", "service"} {
 		if err := os.MkdirAll(filepath.Join(base, dir), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(open, "file"), nil, 0o600), os.Chown(open, nobody, -1),
+		os.Chown(filepath.Join(base, "service"), 4321, -1),
 		os.Chown(filepath.Join(base, "locked"), nobody, -1), os.Chmod(filepath.Join(base, "locked"), 0o500),
 	); err != nil {
 		t.Skipf("files cannot be given to another user: %v", err)
@@ -62,6 +63,7 @@ func TestExplain(t *testing.T) {
 			"root's":    `root's belongs to user root, but keelson runs as nobody: change the owner as root: chown -R nobody: '` + base + `/root'\''s'`,
 			"closed/in": "keelson runs as user nobody, which has no access to " + base + "/closed: ",
 			"open":      "open/file belongs to user root, but keelson runs as nobody: change the owner as root: chown -R nobody: " + open,
+			"service":   "service belongs to user 4321, but keelson runs as nobody: run it as 4321, or with sudo. Only if",
 			"locked":    "chmod -R u+rwX " + base + "/locked",
 			"none":      "install -d -m 700 -o nobody " + base + "/none",
 		} {
