@@ -87,15 +87,11 @@ func (spec tool) build(name string) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
-	// Of several test processes, one builds the program and the others wait.
-	building, err := os.Create(path + ".lock")
+	building, err := lockBuild(path)
 	if err != nil {
 		return "", err
 	}
 	defer building.Close()
-	if err := syscall.Flock(int(building.Fd()), syscall.LOCK_EX); err != nil {
-		return "", fmt.Errorf("%s: %w", building.Name(), err)
-	}
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
@@ -243,11 +239,7 @@ func ReleasedBinary(t testing.TB, commit string) string {
 	return path
 }
 
-var buildingRelease sync.Mutex
-
 func buildRelease(commit string) (string, error) {
-	buildingRelease.Lock()
-	defer buildingRelease.Unlock()
 	const build = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
 		program="$1/keelson-$(git rev-parse "$0^{commit}")"
 		printf %s "$program"
@@ -261,6 +253,11 @@ func buildRelease(commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	building, err := lockBuild(filepath.Join(bin, "keelson"))
+	if err != nil {
+		return "", err
+	}
+	defer building.Close()
 	cmd := exec.Command("sh", "-ec", build, commit, bin)
 	cmd.Stderr = os.Stderr
 	if cmd.Dir, err = Root(); err != nil {
@@ -268,4 +265,17 @@ func buildRelease(commit string) (string, error) {
 	}
 	path, err := cmd.Output()
 	return string(path), err
+}
+
+// lockBuild lets one of several test processes build a program, while the others wait. Closing the file ends the lock.
+func lockBuild(program string) (*os.File, error) {
+	lock, err := os.Create(program + ".lock")
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		_ = lock.Close()
+		return nil, fmt.Errorf("%s: %w", lock.Name(), err)
+	}
+	return lock, nil
 }
