@@ -337,7 +337,7 @@ func TestReleasedNodesShareHistory(t *testing.T) {
 	}
 	m.awaitStatus(fresh, "part of the history", false)
 	m.stop(fresh)
-	fresh.program = harness.PreviousBinary(t) // it reads the copy, and relays nothing
+	fresh.program = harness.ReleasedBinary(t, withoutPurge) // the only release that reads the copy, and relays nothing
 	m.start(fresh)
 	m.check(fresh)
 }
