@@ -112,7 +112,7 @@ func (p *Postgres) Kill() error {
 	if p.process == nil {
 		return nil
 	}
-	// Kill the backends first. If they outlived their parent, they could go on for a
+	// Kill the backends first. If they outlived their parent, they could continue for a
 	// moment, and even commit. The stopped parent cannot see them die, and cannot start
 	// new ones.
 	if err := p.process.Cmd.Process.Signal(syscall.SIGSTOP); err != nil && !errors.Is(err, os.ErrProcessDone) {
