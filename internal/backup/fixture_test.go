@@ -36,7 +36,8 @@ type site struct {
 	identity *age.X25519Identity
 	withSSE  atomic.Int64 // requests
 
-	unreachable sync.Map // the prefixes in the bucket for which requests fail
+	unreachable sync.Map               // the prefixes in the bucket for which requests fail
+	flaky       atomic.Pointer[string] // downloads break off if their path contains this
 }
 
 func newSite(t *testing.T) *site {
@@ -47,6 +48,15 @@ func newSite(t *testing.T) *site {
 	testaid.Must(t, os.WriteFile(p.dir+"/backup.key", []byte(p.identity.String()), 0o600))
 	testaid.Must(t, os.WriteFile(p.dir+"/backup.pub", []byte(p.identity.Recipient().String()), 0o600))
 	return p
+}
+
+// brokenOff drops the connection in the middle of a response.
+type brokenOff struct{ http.ResponseWriter }
+
+func (w brokenOff) Write(data []byte) (int, error) {
+	_, _ = w.ResponseWriter.Write(data[:len(data)/2])
+	_ = http.NewResponseController(w.ResponseWriter).Flush()
+	panic(http.ErrAbortHandler)
 }
 
 // newSiteWithS3 also has the bucket "backups". It sets variables, so its test cannot be parallel.
@@ -64,6 +74,9 @@ func newSiteWithS3(t *testing.T) *site {
 				http.Error(w, "no route", http.StatusTeapot) // the client does not retry this
 				return
 			}
+		}
+		if part := p.flaky.Load(); part != nil && r.Method == http.MethodGet && strings.Contains(r.URL.Path, *part) {
+			w = brokenOff{w}
 		}
 		handler.ServeHTTP(w, r)
 	}))

@@ -78,6 +78,37 @@ func TestStartupTakesNewerSnapshot(t *testing.T) {
 	}
 }
 
+// TestStartupRepeatsBrokenDownload: a bad link is no reason to exit, or to take an older backup.
+func TestStartupRepeatsBrokenDownload(t *testing.T) {
+	for name, path := range map[string]string{"snapshot": "Z.db", "continuous backup": "/log/"} {
+		t.Run(name, func(t *testing.T) {
+			p, location := newSiteWithS3(t), "s3://backups/log"
+			data, snapshots := "--data-dir="+p.dir+"/old", "--snapshot-dir=s3://backups/snapshots"
+			server, c := p.serve(data, "--continuous-backup="+location)
+			p.put(c, location, "a")
+			kill(server)
+			server, c = p.serve(data, snapshots, "--snapshot-schedule=@every 1s", "--continuous-backup="+p.dir+"/elsewhere")
+			put, err := c.Put(t.Context(), "b", "")
+			testaid.Must(t, err)
+			testaid.Eventually(t, "a snapshot has the key", func() bool {
+				out, _, _ := clitest.Run(t, nil, "snapshot", "list", "s3://backups/snapshots", "-o", "json")
+				return strings.Contains(out, fmt.Sprintf("-%d-", put.Header.Revision))
+			})
+			kill(server)
+			testaid.Must(t, os.RemoveAll(p.dir+"/old"))
+
+			p.flaky.Store(&path)
+			socket := "unix://" + p.dir + "/k.sock"
+			server = clitest.StartProcess(t, p.dir, p.env, data, snapshots, "--snapshot-schedule=@yearly",
+				"--continuous-backup="+location, "--restore-if-empty", "--listen-client-urls="+socket)
+			server.Says("the backup location is unreachable; trying again")
+			p.flaky.Store(nil)
+			server.Says(clitest.Ready)
+			p.expect(clitest.Connect(t, socket), "ab")
+		})
+	}
+}
+
 func TestRestoreUsesEndpointOfConfigFile(t *testing.T) {
 	p, location := newSiteWithS3(t), "s3://backups/a"
 	server, c := p.serve("--data-dir="+p.dir+"/old", "--continuous-backup="+location)

@@ -3,6 +3,7 @@ package objstore
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
@@ -40,7 +41,20 @@ var (
 	ErrAbandoned = errors.New("the call was abandoned")
 
 	errNotS3 = errors.New("the response is not from S3: check the endpoint and any proxy in front of it")
+
+	errBrokenOff = errors.New("the download was interrupted")
 )
+
+// download marks the errors of a response's body, which would look like those of a truncated file.
+type download struct{ io.ReadCloser }
+
+func (d download) Read(p []byte) (int, error) {
+	n, err := d.ReadCloser.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w: %w", errBrokenOff, err)
+	}
+	return n, err
+}
 
 // response returns the server's answer in err. It is zero if there is none.
 func response(err error) minio.ErrorResponse {
@@ -61,7 +75,7 @@ func IsDenied(err error) bool { return isDenied(err) || errors.Is(err, fs.ErrPer
 func IsUnreachable(err error) bool {
 	_, failed := errors.AsType[*url.Error](err)
 	return failed || IsThrottled(err) || Status(err) >= http.StatusInternalServerError ||
-		errors.Is(err, errNoListing) || response(err).Code == "RequestTimeTooSkewed"
+		errors.Is(err, errNoListing) || errors.Is(err, errBrokenOff) || response(err).Code == "RequestTimeTooSkewed"
 }
 
 // IsFull reports whether err says that a file system or a bucket has no space, or is at its quota.

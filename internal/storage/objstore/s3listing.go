@@ -32,6 +32,7 @@ func (c checkedListings) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := c.RoundTripper.RoundTrip(r)
 	if err == nil {
 		c.observe(r.Method, resp.Header)
+		resp.Body = download{resp.Body}
 	}
 	if err != nil || resp.StatusCode != http.StatusOK || !r.URL.Query().Has("list-type") {
 		return resp, err
