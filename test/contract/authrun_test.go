@@ -328,6 +328,10 @@ func changeInBetween(e *env) {
 	}
 	close(stop)
 	writer.Wait()
+	// All writes so far may have been refused, but a retry with the same token must work.
+	_, err := e.kv.Put(ctx, &pb.PutRequest{Key: []byte("a")})
+	must(e, err)
+	done++
 	resp, err := e.kv.Range(ctx, &pb.RangeRequest{Key: []byte("a")})
 	must(e, err)
 	equal(e, "writes that were done", resp.Kvs[0].Version, done)
