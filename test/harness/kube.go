@@ -78,7 +78,8 @@ func (r KubeRelease) Build(program string) (string, error) {
 		" -X k8s.io/component-base/version.gitMinor=" + strconv.Itoa(r.Minor()) +
 		" -X k8s.io/component-base/version.gitTreeState=clean" +
 		" -X k8s.io/client-go/pkg/version.gitVersion=" + r.Version
-	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, ldflags, r.env()}.build(program)
+	file := filepath.Join("kubernetes-"+r.Version, "bin", program) // the file's name becomes the program's field manager
+	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, ldflags, r.env()}.build(file)
 }
 
 var installing sync.Mutex

@@ -16,7 +16,7 @@ import (
 )
 
 // These are the versions of the programs that keelson is tested against. The modules
-// require the same versions. The names of cached files contain them.
+// require the same versions. The paths of cached files contain them.
 const (
 	EtcdVersion = "v3.7.5"
 	KubeVersion = "v1.38.0-rc.0" // the newest; see KubeReleases
@@ -74,18 +74,21 @@ func BuildTool(name string) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("no tool is called %q", name)
 	}
-	return spec.build(name)
+	return spec.build(name + "-" + spec.version)
 }
 
-// build returns the path of the program in the cache, and builds it if it is missing.
-func (spec tool) build(name string) (string, error) {
+// build returns the path of a file in the cache, and builds the program there if it is missing.
+func (spec tool) build(file string) (string, error) {
 	bin, err := binDir()
 	if err != nil {
 		return "", err
 	}
-	path := filepath.Join(bin, name+"-"+spec.version)
+	path := filepath.Join(bin, file)
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return "", err
 	}
 	building, err := lockBuild(path)
 	if err != nil {
