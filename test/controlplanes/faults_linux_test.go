@@ -59,6 +59,9 @@ func TestKills(t *testing.T) {
 				r.strike(s)
 				on = r.nodes[0].stores()
 				l.check(on)
+				if on == "keelson" {
+					r.awaitHealth() // earlier attempts must not block the backup
+				}
 			}
 		}
 		on = map[string]string{"etcd": "keelson", "keelson": "etcd"}[on]

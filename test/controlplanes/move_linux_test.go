@@ -108,6 +108,23 @@ func TestMove(t *testing.T) {
 	})
 }
 
+// TestMoveAfterUnshipped checks that the continuous backup resumes although the previous attempt never wrote to it.
+func TestMoveAfterUnshipped(t *testing.T) {
+	tier.Scheduled(t, "controlplanes")
+	onLayouts(t, func(t *testing.T, r *rig) {
+		l := r.startLoad()
+		l.move("keelson")
+		r.awaitHealth()
+		l.move("etcd")
+		r.host("chmod -R a-w shared")
+		l.move("keelson")
+		l.move("etcd")
+		r.host("chmod -R u+w shared; chmod 777 shared")
+		l.move("keelson")
+		r.awaitHealth()
+	})
+}
+
 // checkNewEtcdMember checks that a member which joins after the way back gets the writes that keelson has accepted.
 // Only etcd 3.5 (see -etcd) depends on the Raft index for that.
 func (n *node) checkNewEtcdMember() {

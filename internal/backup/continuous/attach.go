@@ -7,12 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/bump"
 )
@@ -201,8 +199,8 @@ func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (obse
 		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
-	o.migrated = s.NodeName != "" && strings.TrimSpace(s.NodeName) == lineage.MigratedName(newest.tip.Data)
 	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
+	o.migrated = s.wasMigrated(newest)
 	raised := bump.IsRestore(newest.Newest.Revision, revision)
 	switch {
 	case o.sameData: // a repair keeps the name

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
@@ -65,6 +66,16 @@ func (s *Shipper) wasRestored(ctx context.Context, b *Backup, newest Timeline, r
 	asked := s.Shared && claim.Data == s.name
 	inPlace := s.isOrphan() && s.RanHere != nil && s.RanHere(newest.Series())
 	return asked || inPlace || slices.ContainsFunc(names, s.descendsFrom), err
+}
+
+// wasMigrated reports whether a migration has made this cluster from the timeline's data. Its name records only the
+// previous attempt, which may have ended before it shipped anything.
+func (s *Shipper) wasMigrated(newest Timeline) bool {
+	name := strings.TrimSpace(s.NodeName)
+	if name == "" {
+		return false
+	}
+	return name == lineage.MigratedName(newest.tip.Data) || s.MigratedFrom != nil && s.MigratedFrom(name, newest.Series())
 }
 
 func (s *Shipper) descendsFrom(name string) bool {

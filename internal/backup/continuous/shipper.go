@@ -57,6 +57,9 @@ type Options struct {
 	// Discarded, if set, reports whether the operator has given up the series old for the data with this name.
 	Discarded func(ctx context.Context, old, data string) bool
 
+	// MigratedFrom, if set, is lineage.Records.MigratedFrom for the server's backup locations.
+	MigratedFrom func(name, series string) bool
+
 	// WasAway, if set, reports whether a timeline's data was served in the place of this data. No restore has then replaced it.
 	WasAway func(Timeline) bool
 

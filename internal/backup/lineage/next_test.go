@@ -107,3 +107,25 @@ func TestDiscarded(t *testing.T) {
 		}
 	}
 }
+
+func TestMigratedFrom(t *testing.T) {
+	const second = "cccccccccccccccc"
+	s := afterA().runs(siteB, dataB, 0).starts(Store{Writer: siteA, Data: second, Founded: MigratedName(dataA), Member: true})
+	s.runs(siteA, resetData, 0)
+	for label, c := range map[string]struct {
+		name, series string
+		want         bool
+	}{
+		"the previous attempt": {MigratedName(second), second, true},
+		"an earlier attempt":   {MigratedName(second), dataA, true},
+		"its own series":       {MigratedName(dataA), second, false},
+		"another site":         {MigratedName(second), dataB, false},
+		"across a reset":       {MigratedName(resetData), dataA, false},
+		"a restore":            {RestoredName(second), dataA, false},
+		"a damaged timeline":   {MigratedName("unrecorded"), "", false},
+	} {
+		if s.records.MigratedFrom(c.name, c.series) != c.want {
+			t.Errorf("%s: want %t", label, c.want)
+		}
+	}
+}

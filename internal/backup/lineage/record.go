@@ -128,6 +128,12 @@ func (rs Records) Ancestry(series string) (all []string) {
 	return all
 }
 
+// MigratedFrom reports whether name is the MigratedName of a series, or of data that came from it.
+func (rs Records) MigratedFrom(name, series string) bool {
+	origin := rs.last(func(r Record) bool { return MigratedName(r.Data) == name })
+	return slices.Contains(rs.Ancestry(origin.Series), series)
+}
+
 // Discarded reports whether the operator has given up the series old for another: by a reset of
 // one of its writers, or by acknowledging that it was only an Interim.
 func (rs Records) Discarded(old, series string) bool {

@@ -218,6 +218,12 @@ func (s *Service) discarded(ctx context.Context, old, data string) bool {
 	return err == nil && own.Data == data && c.Discarded(old, own.Series)
 }
 
+// migratedFrom implements continuous.Options.MigratedFrom.
+func (s *Service) migratedFrom(name, series string) bool {
+	c, _ := s.keeper.Catalog()
+	return c.MigratedFrom(name, series)
+}
+
 // describeOrigin implements backup.Origin.Describe.
 func (s *Service) describeOrigin(ctx context.Context, series string) string {
 	l, err := s.list(ctx, s.snapshotStore)
