@@ -85,6 +85,11 @@ func TestRestoreIfEmpty(t *testing.T) {
 	}
 
 	c.deploy(t, "web", 4)
+	// The garbage collector misses a deletion if the name is reused before it has listed again.
+	harness.Eventually(t, "the controllers have listed again", func() bool {
+		web, err := c.client.AppsV1().Deployments("default").Get(t.Context(), "web", metav1.GetOptions{})
+		return err == nil && web.Status.ObservedGeneration == web.Generation && web.Status.Replicas == 4
+	})
 	c.deploy(t, "lost", 2)
 	c.kubectl(t, "", "delete", "deployment", "web", "--wait=false")
 	c.awaitPods(t, "web", 0)
