@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
+const released = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it

@@ -215,7 +215,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
+const released = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
