@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -11,7 +13,7 @@ import (
 
 // errReopening is the answer while the data is opened again: nothing was
 // changed.
-var errReopening = fmt.Errorf("%w: the data is being opened again", store.ErrUnavailable)
+var errReopening = advice.Tag(fmt.Errorf("%w: the data is being opened again", store.ErrUnavailable), driver.ErrUnavailable)
 
 // current is the data that the services are given: whichever generation it is in.
 type current struct{ *backend }

@@ -72,6 +72,7 @@ func (g *generation) load(ctx context.Context) error {
 		UserQuotaBytes: b.set.QuotaUserBytes,
 		UserLeases:     userLeases(b.set),
 		RequestTimeout: server.DefaultRequestTimeout,
+		Patient:        g.patient,
 		DiskFull:       b.data.Full,
 		MemberID:       b.memberID,
 		TokenTTL:       time.Duration(b.set.AuthTokenTTL) * time.Second,
@@ -109,6 +110,12 @@ func (g *generation) load(ctx context.Context) error {
 		b.log.WithField("quota", quota).Warn("the data exceeds the quota, so writes will be refused: restart with a higher --quota-backend-bytes")
 	}
 	return nil
+}
+
+// patient is store.Options.Patient. A node without a leader lets its clients try another one.
+func (g *generation) patient() bool {
+	_, answers := g.data.Answers()
+	return answers || g.backend.node == nil
 }
 
 // applied passes a change on to the lessor and the watchers. It is called in

@@ -40,13 +40,9 @@ func (s *authServer) change(ctx context.Context, done string, fields map[string]
 
 // commitAuthChange commits the records that change returns.
 func (s *Server) commitAuthChange(ctx context.Context, change func(*auth.State) ([]eventlog.Record, error)) (store.AuthChanged, error) {
-	bounded, cancel := s.withTimeout(ctx)
+	bounded, cancel := s.withWriteTimeout(ctx)
 	defer cancel()
-	g, err := s.data.Serving(bounded)
-	if err != nil {
-		return store.AuthChanged{}, err
-	}
-	return g.Store.ChangeAuth(bounded, change)
+	return callWrite(bounded, s, Store.ChangeAuth, change)
 }
 
 // read returns a header, and the users and roles after every change that was

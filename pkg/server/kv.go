@@ -39,7 +39,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err := s.checkSize(r); err != nil {
 		return nil, err
 	}
-	resp, err := callStore(ctx, s.data, Store.Put, r)
+	resp, err := callWrite(ctx, s.Server, Store.Put, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -50,7 +50,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err := s.checkSize(r); err != nil {
 		return nil, err
 	}
-	resp, err := callStore(ctx, s.data, Store.DeleteRange, r)
+	resp, err := callWrite(ctx, s.Server, Store.DeleteRange, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -58,33 +58,38 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := checkTxn(r, s.cfg.MaxTxnOps); err != nil {
 		return nil, err
 	}
-	var err error
-	txn := Store.ReadTxn
-	switch readOnly, serializable := classifyTxn(r); {
-	case !readOnly:
-		txn, err = Store.Txn, s.checkSize(r)
-	case !serializable:
-		err = s.fence(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	resp, err := callStore(ctx, s.data, txn, r)
+	resp, err := s.runTxn(ctx, r)
 	if err == nil {
 		s.reads.inTxns.Add(rangesOf(resp))
 	}
 	return respond(ctx, s.Server, resp, err)
 }
 
+func (s *kvServer) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	switch readOnly, serializable := classifyTxn(r); {
+	case !readOnly:
+		if err := s.checkSize(r); err != nil {
+			return nil, err
+		}
+		return callWrite(ctx, s.Server, Store.Txn, r)
+	case !serializable:
+		if err := s.fence(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return callStore(ctx, s.data, Store.ReadTxn, r)
+}
+
 // Compact waits as long as the client does if the compaction is physical: that may take
 // long in a large store.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	bounded, cancel := ctx, context.CancelFunc(func() {})
-	if !r.Physical {
-		bounded, cancel = s.withTimeout(ctx)
+	if r.Physical {
+		resp, err := callStore(ctx, s.data, Store.Compact, r)
+		return respond(ctx, s.Server, resp, err)
 	}
+	bounded, cancel := s.withWriteTimeout(ctx)
 	defer cancel()
-	resp, err := callStore(bounded, s.data, Store.Compact, r)
+	resp, err := callWrite(bounded, s.Server, Store.Compact, r)
 	return respond(ctx, s.Server, resp, err)
 }
 

@@ -25,20 +25,19 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if r.TTL > lease.MaxTTL {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	bounded, cancel := s.withTimeout(ctx)
+	bounded, cancel := s.withWriteTimeout(ctx)
 	defer cancel()
-	g, err := s.data.Serving(bounded)
-	if err != nil {
-		return nil, toStatus(ctx, err)
+	grant := func(st Store, ctx context.Context, ttl int64) (*pb.LeaseGrantResponse, error) {
+		return st.LeaseGrant(ctx, r.ID, ttl)
 	}
-	resp, err := g.Store.LeaseGrant(bounded, r.ID, max(r.TTL, s.cfg.MinLeaseTTL))
+	resp, err := callWrite(bounded, s.Server, grant, max(r.TTL, s.cfg.MinLeaseTTL))
 	return respond(ctx, s.Server, resp, err)
 }
 
 func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	bounded, cancel := s.withTimeout(ctx)
+	bounded, cancel := s.withWriteTimeout(ctx)
 	defer cancel()
-	resp, err := callStore(bounded, s.data, Store.LeaseRevoke, r.ID)
+	resp, err := callWrite(bounded, s.Server, Store.LeaseRevoke, r.ID)
 	return respond(ctx, s.Server, resp, err)
 }
 

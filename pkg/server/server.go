@@ -151,7 +151,7 @@ type Config struct {
 	ProgressInterval time.Duration
 
 	// RequestTimeout is how long a request without an earlier deadline may wait for the
-	// log.
+	// log. If it is 0, that is 7 s, but a write follows its client's deadline for up to a minute.
 	RequestTimeout time.Duration
 
 	// SlowRequest is how long a unary request may take before it is logged. A negative
@@ -232,6 +232,7 @@ func (c *Config) setDefaults() error {
 // Server serves the API of one member.
 type Server struct {
 	cfg               Config
+	fixedTimeout      bool // Config.RequestTimeout was set, so it also applies to writes with a deadline
 	data              Data
 	log               *logrus.Entry
 	health            *health.Server
@@ -260,11 +261,13 @@ type Server struct {
 // New returns a server, and registers its metrics in cfg.Registry. The server is not
 // ready yet: see SetReady.
 func New(cfg Config) (*Server, error) {
+	fixedTimeout := cfg.RequestTimeout != 0
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
 	s := &Server{
 		cfg:           cfg,
+		fixedTimeout:  fixedTimeout,
 		data:          cfg.Data,
 		log:           cfg.Logger,
 		health:        health.NewServer(),

@@ -21,10 +21,14 @@ type timedContext struct {
 
 // withTimeout applies RequestTimeout to ctx, unless ctx has an earlier deadline.
 func (s *Server) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= s.cfg.RequestTimeout {
+	return withLazyTimeout(ctx, s.cfg.RequestTimeout)
+}
+
+func withLazyTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= timeout {
 		return ctx, func() {}
 	}
-	b := &lazyTimeoutContext{Context: ctx, timeout: s.cfg.RequestTimeout}
+	b := &lazyTimeoutContext{Context: ctx, timeout: timeout}
 	return b, b.stop
 }
 

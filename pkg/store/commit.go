@@ -35,7 +35,7 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 	defer func() {
 		s.queue.close()
 		requests, _ := s.queue.take()
-		completeRequests(requests, ErrStopped)
+		completeRequests(requests, stoppedBy(err))
 		close(s.queue.stopped)
 	}()
 	for stopping := false; ; {
@@ -44,7 +44,7 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		runtime.Gosched()
 		requests, err := s.queue.take()
 		if err != nil {
-			completeRequests(requests, ErrStopped)
+			completeRequests(requests, stoppedBy(err))
 			return err
 		}
 		switch {
@@ -70,6 +70,14 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 			s.queue.close()
 		}
 	}
+}
+
+// stoppedBy returns the error for requests that were still queued when cause ended the committer.
+func stoppedBy(cause error) error {
+	if errors.Is(cause, eventlog.ErrLost) { // the next store can serve them
+		return fmt.Errorf("%w: %w", ErrStopped, eventlog.ErrLost)
+	}
+	return ErrStopped
 }
 
 // Pending returns how long the committer has been working on its current batch; 0 if it has none.
@@ -189,7 +197,7 @@ func (s *Store) failBatch(requests []*request, err error) error {
 	case errors.Is(err, eventlog.ErrFull):
 		completeRequests(requests, fmt.Errorf("%w: %w", ErrNoSpace, err))
 	default:
-		s.opt.Logger.WithError(err).Warn("the log refused a batch of writes; its clients get Unavailable")
+		s.opt.Logger.WithError(err).Warn("the log refused a batch of writes; its clients wait or get Unavailable")
 		completeRequests(requests, fmt.Errorf("%w: %w", ErrUnavailable, err))
 	}
 	if final {
@@ -214,11 +222,9 @@ func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds i
 	ev.quota = quota{s.opt.QuotaBytes, s.quotaUsed(&ev.state), s.opt.MemberID, g.diskFull, s.opt.UserQuotaBytes, s.opt.UserLeases, s.opt.CompactEarly}
 	ev.reserve(len(g.requests))
 	for _, r := range g.requests {
-		select {
-		case <-r.expired:
+		if r.abandoned.Load() && !r.internal {
 			r.err, r.fills = ErrTimeout, nil
 			continue
-		default:
 		}
 		for round := 0; ; round++ {
 			ev.run(r)

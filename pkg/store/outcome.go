@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -12,7 +13,7 @@ import (
 // outcome returns the result of an append that returned err, and looks it up if it is unknown.
 func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) error {
 	if isUnknown(err) {
-		_, err = s.resolve(ctx, batch.ID, batch.Position(), err)
+		_, err = s.resolve(ctx, g, batch.ID, batch.Position(), err)
 	}
 	s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
 	return err
@@ -20,12 +21,17 @@ func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, st
 
 var errNotFound = eventlog.Sentinel("a lookup did not find it", eventlog.ErrStale)
 
-// An unknown batch is looked up this often. The first pause is resolvePause, and each
-// further one is twice as long.
+// An unknown batch is looked up resolveTries times, and after that while a patient request waits for it.
+// The pauses double from resolvePause to lastResolvePause.
 const (
-	resolveTries = 10
-	resolvePause = 10 * time.Millisecond
+	resolveTries     = 10
+	resolvePause     = 10 * time.Millisecond
+	lastResolvePause = 250 * time.Millisecond
 )
+
+func (g *group) awaited() bool {
+	return slices.ContainsFunc(g.requests, func(r *request) bool { return r.patient && !r.abandoned.Load() })
+}
 
 // isUnknown reports whether the outcome of an append that returned err must be looked up.
 func isUnknown(err error) bool {
@@ -34,10 +40,10 @@ func isUnknown(err error) bool {
 
 // resolve is lookUp with retries, for a batch whose append returned the ErrUnknown cause. errNotFound
 // means that the batch is not there and may be evaluated again, and ErrUnknown that the log does not answer.
-func (s *Store) resolve(ctx context.Context, id eventlog.BatchID, last eventlog.Position, cause error) (found []eventlog.Batch, err error) {
+func (s *Store) resolve(ctx context.Context, g *group, id eventlog.BatchID, last eventlog.Position, cause error) ([]eventlog.Batch, error) {
 	s.opt.Logger.WithError(cause).Warn("the log did not say whether a batch is durable; looking it up")
-	for try := range resolveTries {
-		found, err = s.lookUp(ctx, id, last)
+	for try, pause := 1, resolvePause; ; try, pause = try+1, min(2*pause, lastResolvePause) {
+		found, err := s.lookUp(ctx, id, last)
 		switch {
 		case found != nil:
 			return found, nil
@@ -45,14 +51,15 @@ func (s *Store) resolve(ctx context.Context, id eventlog.BatchID, last eventlog.
 			return nil, fmt.Errorf("%w after this error: %s", errNotFound, cause.Error())
 		case isFinal(err):
 			return nil, fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
+		case try >= resolveTries && !g.awaited():
+			return nil, fmt.Errorf("%w: looking it up: %w", eventlog.ErrUnknown, err)
 		}
 		select {
-		case <-time.After(resolvePause << try):
+		case <-time.After(pause):
 		case <-s.stopping: // each further try could take the log's whole timeout
 			return nil, fmt.Errorf("%w: the store stopped while looking it up: %w", eventlog.ErrUnknown, err)
 		}
 	}
-	return nil, fmt.Errorf("%w: looking it up: %w", eventlog.ErrUnknown, err)
 }
 
 // lookUp returns the unpublished batches through the one with this id, or nil if that is not at

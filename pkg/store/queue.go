@@ -20,9 +20,12 @@ type request struct {
 	err  error
 	done chan struct{} // closed when err and the results of eval are final
 
-	// expired is closed when the request has timed out. Its client may have written elsewhere
-	// since, so it joins no further batch. It is nil for the server's own requests, such as alarms.
-	expired <-chan struct{}
+	patient bool // it waits for its deadline: see Options.Patient
+
+	// abandoned is set when the client no longer waits. It may have written elsewhere since, so the request
+	// joins no further batch. The server's own requests, such as alarms, stay.
+	abandoned atomic.Bool
+	internal  bool
 
 	read        map[int64][]byte // values read for this request, by seq; owned in turn by the caller and the committer
 	lastAttempt bool             // the committer reads the missing values, however many they are
@@ -140,7 +143,7 @@ func (q *queue) fail(err error) {
 const maxAttempts = 128
 
 // submit hands eval to the committer and waits until its effects are durable. If ctx ends
-// or RequestTimeout passes first, the request may still take effect. cost is the request's
+// or the request times out first, it takes effect only if it has been sent. cost is the request's
 // memory in bytes plus its scanCost. If eval needs many uncached values, submit reads them
 // itself, so that other requests do not wait.
 func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) error) error {
@@ -172,24 +175,17 @@ func (s *Store) submitOnce(ctx context.Context, cost int64, r *request) error {
 	if err := s.acquire(ctx, user, weight); err != nil {
 		return err
 	}
-	expired := s.timeout.expired()
-	if !auth.IsInternal(ctx) {
-		r.expired = expired
-	}
+	r.patient, r.internal = s.isPatient(ctx), auth.IsInternal(ctx)
 	if err := s.queue.push(r); err != nil {
 		s.queue.bytes.Free(user, weight)
 		return err
 	}
-	var err error
-	select {
-	case <-r.done:
+	err := s.await(ctx, r)
+	if err == nil {
 		s.queue.bytes.Free(user, weight)
 		return r.err
-	case <-ctx.Done():
-		err = ctx.Err()
-	case <-expired:
-		err = ErrTimeout
 	}
+	r.abandoned.Store(true)
 	go func() { // the memory is in use until the committer has finished with the request
 		<-r.done
 		s.queue.bytes.Free(user, weight)
@@ -197,7 +193,29 @@ func (s *Store) submitOnce(ctx context.Context, cost int64, r *request) error {
 	return err
 }
 
-// acquire waits until the queue has room for weight more bytes of a user.
+// await returns nil once r is done, or why its client waits no longer.
+func (s *Store) await(ctx context.Context, r *request) error {
+	for {
+		select {
+		case <-r.done:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-s.timeout.expired():
+			if !r.patient || !s.opt.Patient() {
+				return ErrTimeout
+			}
+		}
+	}
+}
+
+func (s *Store) isPatient(ctx context.Context) bool {
+	_, ok := ctx.Deadline()
+	return ok && s.opt.Patient != nil
+}
+
+// acquire waits until the queue has room for weight more bytes of a user. No write is patient here,
+// because nothing bounds the memory of those that wait.
 func (s *Store) acquire(ctx context.Context, user string, weight int64) error {
 	if s.queue.bytes.TryTake(user, weight) {
 		return nil

@@ -38,7 +38,7 @@ func (s *Store) attemptRebased(ctx context.Context, g *group) error {
 		batch, start := ev.batch(), time.Now()
 		stored, err = s.opt.AppendRebased(ctx, batch, *ev.terms)
 		if isUnknown(err) {
-			stored, err = s.resolve(ctx, batch.ID, batch.Base+rebase.MaxPositions, err)
+			stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
 		}
 		s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
 		s.contention.rebasing.note(err == nil)

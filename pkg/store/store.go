@@ -72,6 +72,9 @@ type Options struct {
 	// RequestTimeout is roughly how long a write or a fence waits for the log before it
 	// fails with ErrTimeout; 0 means no limit.
 	RequestTimeout time.Duration
+	// Patient, if set, lets a write whose context has a deadline wait until then. It is asked each time that
+	// RequestTimeout has passed, and ends the wait by returning false.
+	Patient func() bool
 	// DiskFull reports whether the disk is full. While it is, the alarm NOSPACE is raised,
 	// without a record in the log. DiskFull is called for every batch. nil means that the
 	// disk is never full.

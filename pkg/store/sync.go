@@ -81,10 +81,14 @@ func (s *Store) submitDurably(ctx context.Context, cost int64, r *request) error
 	if _, again := errors.AsType[*needValues](err); again || !errors.Is(err, verdict) || errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	if err := s.awaitSync(ctx, needs); err != nil {
-		return err
+	for {
+		switch late := s.awaitSync(ctx, needs); {
+		case late == nil:
+			return err
+		case !errors.Is(late, ErrTimeout) || !r.patient || !s.opt.Patient():
+			return late
+		}
 	}
-	return err
 }
 
 // awaitKey holds back the result p of a get on st until the key's last ordinary write is durable.
