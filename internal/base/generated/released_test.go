@@ -1,0 +1,30 @@
+package generated
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+)
+
+// TestReleasedSettings reads format 1, as release b2bc661c writes it, and writes it back for a rollback.
+func TestReleasedSettings(t *testing.T) {
+	stored, err := os.ReadFile("testdata/b2bc661c.generated")
+	testaid.Must(t, err)
+	file := filepath.Join(t.TempDir(), "keelson.yaml")
+	config := []byte("cluster-size: 1\nlazy-sync: 5m\nforce-new-cluster: true\n") // lazy-sync was 10m at the time
+	testaid.Must(t, os.WriteFile(file, config, 0o600))
+	testaid.Must(t, os.WriteFile(file+".generated", stored, 0o600))
+	settings, err := Read(file)
+	testaid.Must(t, err)
+	want := map[string]string{"cluster-size": "3", "force-new-cluster": "", "join": "https://a:2380,https://b:2380"}
+	if got := settings.InEffect(config); !maps.Equal(got, want) {
+		t.Errorf("in effect: %v, want %v", got, want)
+	}
+	testaid.Must(t, Set(file, nil))
+	if again, err := os.ReadFile(file + ".generated"); string(again) != string(stored) {
+		t.Errorf("the format has changed: %v\n%s", err, again)
+	}
+}
