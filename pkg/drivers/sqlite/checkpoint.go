@@ -28,11 +28,15 @@ import (
 //	            in a long transaction. That is logged, and writes go on.
 //	idle        the rest is copied, and the file truncated.
 //
-// On a file system below 1 GiB these limits are smaller in proportion.
+// Compact and Defragment could fill the WAL much faster than a slow disk empties it. So they
+// wait for a checkpoint after each walStep, which keeps the fsyncs of batches short.
+//
+// On a file system below 1 GiB these limits are smaller in proportion, except walStep.
 const (
 	walTarget  = 8 << 20
 	walRestart = 24 << 20
 	walLimit   = 48 << 20
+	walStep    = 1 << 20
 	largeDisk  = 1 << 30
 	smallShare = 64 // the least share of each limit
 
@@ -61,8 +65,9 @@ func boundsOf(dir string) walBounds {
 
 // checkpoints makes checkpoints, beside the writer or while it waits.
 type checkpoints struct {
-	wanted    chan struct{} // buffered; asks for a checkpoint beside the writer
-	notBefore time.Time     // after another program has held one up, batches ask for none before this time; belongs to the holder of writer's token
+	wanted    chan struct{}      // buffered; asks for a checkpoint beside the writer
+	awaited   chan chan struct{} // asks for one even if none is due; the channel is closed afterwards
+	notBefore time.Time          // after another program has held one up, batches ask for none before this time; belongs to the holder of writer's token
 
 	mu           sync.Mutex // held during a checkpoint
 	checkpointer *conn      // mu; makes them
@@ -202,6 +207,11 @@ func (l *Log) checkpointLoop() {
 			if l.wal.due() { // no other checkpoint has run since this one was asked for
 				err = l.checkpointInBackground()
 			}
+		case done := <-l.checkpoints.awaited:
+			if err := l.checkpointInBackground(); err != nil && !errors.Is(err, eventlog.ErrClosed) {
+				l.backgroundError(err, checkpointFailed)
+			}
+			close(done)
 		case <-idle.C:
 			err = l.checkpointIdle()
 		case <-fileCheck.C:
@@ -216,6 +226,23 @@ func (l *Log) checkpointLoop() {
 }
 
 const checkpointFailed = "a checkpoint failed; it will be retried"
+
+// awaitCheckpoint waits for an attempt to copy the WAL beside the writer. The caller does not hold the token.
+// A checkpoint that fails is no error here, because compaction must continue on a full disk.
+func (l *Log) awaitCheckpoint(ctx context.Context) error {
+	done := make(chan struct{})
+	for request := l.checkpoints.awaited; ; request = nil {
+		select {
+		case request <- done:
+		case <-done:
+			return nil
+		case <-l.done:
+			return eventlog.ErrClosed
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
 
 // checkpointInBackground copies most of the WAL while the writer goes on. If the WAL is long
 // enough, the next batch then starts at its beginning.

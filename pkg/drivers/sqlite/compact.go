@@ -51,6 +51,7 @@ type compaction struct {
 
 	left        atomic.Int64 // length of pending after the last commit
 	piggybacked atomic.Int64 // how many batches have done some of the work
+	frames      atomic.Int64 // how many its own transactions have added to the WAL since drain awaited a checkpoint
 
 	// These belong to the holder of writer's token.
 	pending   []int64    // records that Compact must still delete, in order
@@ -161,10 +162,17 @@ func (l *Log) scheduleDeletes(ctx context.Context, seqs []int64) error {
 	return nil
 }
 
-// drain runs work in separate transactions until none is left. It pauses while appends do the
-// work, or while a Scan is open.
+// drain runs work in separate transactions until none is left. It pauses for checkpoints, while
+// appends do the work, and while a Scan is open.
 func (l *Log) drain(ctx context.Context, left func() bool, work func(more func() bool) error) error {
+	l.compaction.frames.Store(0) // a small compaction causes no checkpoint
 	for left() {
+		if l.compaction.frames.Load()*frameSize >= walStep {
+			l.compaction.frames.Store(0)
+			if err := l.awaitCheckpoint(ctx); err != nil {
+				return err
+			}
+		}
 		piggybacked := l.compaction.piggybacked.Load()
 		if err := l.step(ctx, work); err != nil {
 			return err
@@ -308,7 +316,13 @@ func (l *Log) transact(fn func(more func() bool) error) error {
 		l.compaction.pending = pending
 		return err
 	}
+	before := l.wal.frames.Load()
 	l.afterCommit()
+	added := l.wal.frames.Load()
+	if added > before { // else the WAL has started over
+		added -= before
+	}
+	l.compaction.frames.Add(added)
 	return nil
 }
 

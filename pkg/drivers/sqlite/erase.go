@@ -79,6 +79,9 @@ func (l *Log) emptyWAL(ctx context.Context) error {
 
 // truncateWAL is one attempt of emptyWAL. A reader in another process can prevent it.
 func (l *Log) truncateWAL(ctx context.Context) (empty bool, err error) {
+	if err := l.awaitCheckpoint(ctx); err != nil { // so that batches wait only for a small rest
+		return false, err
+	}
 	if err := l.acquire(ctx); err != nil {
 		return false, err
 	}

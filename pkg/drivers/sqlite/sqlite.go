@@ -144,7 +144,7 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 		writer:      writer{token: make(chan struct{}, 1)},
 		readers:     readPool{idle: make(chan *conn, readerCount)},
 		compaction:  newCompaction(),
-		checkpoints: checkpoints{wanted: make(chan struct{}, 1)},
+		checkpoints: checkpoints{wanted: make(chan struct{}, 1), awaited: make(chan chan struct{})},
 	}
 	if err := makeDir(dir); err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
