@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -175,7 +176,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd Caller, p Location) (*etcd
 	err = backup.Fetch(ctx, p.Address, opt, func(size int64) (io.Writer, error) {
 		var err error
 		file, err = a.TempDir.File(size)
-		return file, err
+		return paced.NewWriter(file), err
 	}, bar.Update)
 	if err != nil {
 		if file != nil {

@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
@@ -81,9 +82,10 @@ func unpack(ctx context.Context, file *os.File, aside snapshot.Aside) (*os.File,
 	if err != nil {
 		return nil, err
 	}
+	w := paced.NewWriter(plain)
 	for err == nil {
 		if err = ctx.Err(); err == nil {
-			_, err = io.CopyN(plain, buffered, 16<<20)
+			_, err = io.CopyN(w, buffered, 16<<20)
 		}
 	}
 	if !errors.Is(err, io.EOF) {

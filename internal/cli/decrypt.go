@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -64,7 +65,7 @@ func decrypted(cmd Caller, file *os.File) (*os.File, error) {
 	if armored {
 		decrypt = keys.DecryptArmored
 	}
-	if err := decrypt(plain, bufio.NewReader(io.NewSectionReader(file, 0, info.Size()))); err != nil {
+	if err := decrypt(paced.NewWriter(plain), bufio.NewReader(io.NewSectionReader(file, 0, info.Size()))); err != nil {
 		return nil, errors.Join(err, plain.Close())
 	}
 	return plain, nil

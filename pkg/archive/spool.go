@@ -5,15 +5,18 @@ import (
 	"context"
 	"io"
 	"os"
+
+	"github.com/keelson-io/keelson/internal/base/paced"
 )
 
 // spool holds the packs that a merge reads or makes, which would double a small server's memory.
-// It is an unlinked file, which is gone before the kernel writes it back. Queries, and servers on a
-// shared database, may have no disk to write to: the zero value uses memory.
+// It is an unlinked file. Queries, and servers on a shared database, may have no disk to write to:
+// the zero value uses memory.
 type spool struct {
-	dir  *directory
-	file *os.File // nil before the first pack
-	size int64
+	dir    *directory
+	file   *os.File      // nil before the first pack
+	writer *paced.Writer // of file
+	size   int64
 }
 
 // spooled is a pack in a spool.
@@ -39,7 +42,10 @@ func (s *spool) add(build func(values io.Writer) (head []byte, err error)) (_ *s
 		}
 		_ = os.Remove(s.file.Name()) // else the next Delete does
 	}
-	from, values := s.size, io.NewOffsetWriter(s.file, s.size)
+	if s.writer == nil {
+		s.writer = paced.NewWriter(s.file)
+	}
+	from, values := s.size, io.NewOffsetWriter(s.writer, s.size)
 	head, err := build(values)
 	written, _ := values.Seek(0, io.SeekCurrent) // never fails
 	s.size += written

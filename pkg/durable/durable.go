@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/keelson-io/keelson/internal/base/paced"
 )
 
 // Sync makes a file, or a directory's entries, durable. Some file systems (FUSE,
@@ -56,7 +58,7 @@ func WriteFrom(path string, data io.Reader) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(f, data)
+	_, err = io.Copy(paced.NewWriter(f), data)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
@@ -77,11 +79,11 @@ func Rewrite(path string) error {
 	if err != nil {
 		return err
 	}
-	buf := make([]byte, 1<<20)
+	buf, w := make([]byte, 1<<20), paced.NewWriter(f)
 	for offset := int64(0); err == nil; {
 		var n int
 		n, err = f.ReadAt(buf, offset)
-		if _, writeErr := f.WriteAt(buf[:n], offset); writeErr != nil {
+		if _, writeErr := w.WriteAt(buf[:n], offset); writeErr != nil {
 			err = writeErr
 		}
 		offset += int64(n)

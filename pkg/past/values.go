@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -18,7 +19,8 @@ type valueStore struct {
 	budget   int64 // bytes of memory that remain
 	expected int64 // estimated total size of the values
 	file     *os.File
-	size     int64 // of the file
+	writer   *paced.Writer // of file
+	size     int64         // of the file
 }
 
 // valueRef refers to a value in a valueStore: in the file if size is set, otherwise in
@@ -39,8 +41,9 @@ func (s *valueStore) put(value []byte) (valueRef, error) {
 		if s.file, err = s.tempDir.File(max(s.expected, n)); err != nil {
 			return valueRef{}, err
 		}
+		s.writer = paced.NewWriter(s.file)
 	}
-	if _, err := s.file.WriteAt(value, s.size); err != nil {
+	if _, err := s.writer.WriteAt(value, s.size); err != nil {
 		return valueRef{}, fmt.Errorf("put aside: %w", err)
 	}
 	k := valueRef{offset: s.size, size: n}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"os"
+
+	"github.com/keelson-io/keelson/internal/base/paced"
 )
 
 // CopyFile copies a file to a new one, which only its owner can read. Opening a database
@@ -18,6 +20,6 @@ func CopyFile(to, from string) (err error) {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, in)
+	_, err = io.Copy(paced.NewWriter(out), in)
 	return errors.Join(err, out.Close())
 }

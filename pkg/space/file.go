@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+
+	"github.com/keelson-io/keelson/internal/base/paced"
 )
 
 // checkAllocated reports whether the file has at least size bytes, and whether they are all
@@ -38,11 +40,11 @@ func allocate(path string, size int64) error {
 }
 
 func fillRandom(f *os.File, size int64) error {
-	buf := make([]byte, 1<<20)
+	buf, w := make([]byte, 1<<20), paced.NewWriter(f)
 	for offset := int64(0); offset < size; offset += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), size-offset)]
 		_, _ = rand.Read(buf) // never fails
-		if _, err := f.WriteAt(buf, offset); err != nil {
+		if _, err := w.WriteAt(buf, offset); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -12,6 +13,7 @@ import (
 // spool keeps segments in a temporary file without a name.
 type spool struct {
 	file    *os.File
+	writer  *paced.Writer // of file
 	ends    []int64
 	size    int64
 	checked int64 // the size up to which the disk is known to have space
@@ -22,7 +24,7 @@ const spoolStep = 4 << 20
 
 func newSpool(aside snapshot.Aside, estimate int64) (*spool, error) {
 	file, err := aside.File(estimate)
-	return &spool{file: file}, err
+	return &spool{file: file, writer: paced.NewWriter(file)}, err
 }
 
 // add fails before the disk is full, since the data may be on the same one.
@@ -35,7 +37,7 @@ func (s *spool) add(data []byte) error {
 		s.checked = s.size + spoolStep
 	}
 	s.ends = append(s.ends, s.size)
-	_, err := s.file.Write(data)
+	_, err := s.writer.Write(data)
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -124,7 +125,7 @@ func copyTree(from *os.Root, name string, to *os.Root, target string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(dst, src)
+	_, err = io.Copy(paced.NewWriter(dst), src)
 	return errors.Join(err, dst.Sync(), dst.Close())
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -78,7 +79,7 @@ func (p encryptingPlace) Keep(ctx context.Context, path, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(p.keys.Encrypt(sealed, plain), sealed.Close()); err != nil {
+	if err := errors.Join(p.keys.Encrypt(paced.NewWriter(sealed), plain), sealed.Close()); err != nil {
 		return err
 	}
 	p.encrypted[name] = true

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -67,7 +68,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 	var file *os.File
 	temporary := func(size int64) (_ io.Writer, err error) {
 		file, err = snapshot.Aside{Beside: s.DataDir}.File(size)
-		return file, err
+		return paced.NewWriter(file), err
 	}
 	if objstore.IsS3(path) {
 		err = objstore.Fetch(ctx, path, S3Options(&s.Config), temporary, nil)
@@ -78,7 +79,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 		defer sealed.Close()
 		size, _ := sealed.Seek(0, io.SeekEnd) // after a failure, so does Decrypt
 		if _, err = temporary(size); err == nil {
-			err = s.keys.Decrypt(file, io.NewSectionReader(sealed, 0, size))
+			err = s.keys.Decrypt(paced.NewWriter(file), io.NewSectionReader(sealed, 0, size))
 		}
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/savefile"
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -90,7 +91,7 @@ func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, enviro
 			p.Wait.End() // the client reports its waits
 			err = remote.Fetch(ctx, client, func(size int64) (io.Writer, error) {
 				begun = true
-				return part, durable.CheckRoom(filepath.Dir(file), size, 0)
+				return paced.NewWriter(part), durable.CheckRoom(filepath.Dir(file), size, 0)
 			}, p.Update)
 			p.End()
 		}

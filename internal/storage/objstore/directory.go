@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -108,7 +109,7 @@ func (d Existing) Create(ctx context.Context, name string, data []byte) error {
 	if err != nil {
 		return durable.Explain(err, dir)
 	}
-	_, err = file.Write(data)
+	_, err = paced.NewWriter(file).Write(data)
 	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
 		err = explainLink(os.Link(file.Name(), filepath.Join(dir, name)))
 	}
@@ -127,7 +128,7 @@ func (d Directory) Put(ctx context.Context, name string, data []byte) error {
 	}
 	defer func() { _ = os.Remove(file.Name()) }() // unless it was renamed
 	_ = file.Chmod(0o644)                         // some shares have fixed modes
-	_, err = file.Write(data)
+	_, err = paced.NewWriter(file).Write(data)
 	if err := errors.Join(err, file.Close()); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -163,7 +164,7 @@ func (w *wal) copy(s span, dir string) error {
 		return err
 	}
 	if _, err = w.db.Seek(0, io.SeekStart); err == nil {
-		_, err = io.Copy(db, w.db)
+		_, err = io.Copy(paced.NewWriter(db), w.db)
 	}
 	if err == nil {
 		err = w.apply(s, db)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -189,6 +190,7 @@ func (w *wal) spans() []span {
 
 // apply writes the good frames of s to a copy of the database.
 func (w *wal) apply(s span, db *os.File) error {
+	out := paced.NewWriter(db)
 	for i := s.from; i < s.to; i++ {
 		if !w.frames[i].good {
 			continue
@@ -197,7 +199,7 @@ func (w *wal) apply(s span, db *os.File) error {
 		if err != nil {
 			return err
 		}
-		if _, err := db.WriteAt(content, (w.frames[i].page-1)*pageSize); err != nil {
+		if _, err := out.WriteAt(content, (w.frames[i].page-1)*pageSize); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -17,9 +18,6 @@ import (
 // it, so that other data does not take them for its own. An import removes the file
 // before anything else.
 const NameFile = sqlitefile.BackupIDName
-
-// importSyncBytes is how much of an import may wait for its fsync.
-const importSyncBytes = 64 << 20
 
 // ImportOptions are the options of NewImporter.
 type ImportOptions struct {
@@ -55,8 +53,9 @@ type Importer struct {
 	made    []string // the directories that did not exist, the innermost first
 	marked  bool     // the file begun was written in the place of the database
 	lock    *fileLock
-	conn    *conn        // writes the new file; nil after the end
-	file    *syncingFile // syncs it in the background
+	conn    *conn    // writes the new file; nil after the end
+	file    *os.File // the same file, for pacer
+	pacer   *paced.Writer
 	rows    int64
 	floor   int64
 	newest  eventlog.Record
@@ -139,7 +138,7 @@ func (im *Importer) begin() error {
 	if im.conn, err = openConn(part, "PRAGMA synchronous=OFF", "PRAGMA journal_mode=OFF", "BEGIN"); err != nil {
 		return errors.Join(err, file.Close(), removeDatabase(part))
 	}
-	im.file = &syncingFile{File: file, every: importSyncBytes}
+	im.file, im.pacer = file, paced.NewWriter(file)
 	return nil
 }
 
@@ -201,7 +200,7 @@ func (im *Importer) insert(record *eventlog.Record, r *eventlog.Row) error {
 	if err := im.conn.exec(insertRecord, r.Seq, record.Revision.Main, r.Batch, r.Header, r.Key, r.Value); err != nil {
 		return fmt.Errorf("record %d: %w", r.Seq, im.writeError(err))
 	}
-	return im.file.wrote(len(r.Header) + len(r.Key) + len(r.Value))
+	return im.pacer.Wrote(len(r.Header) + len(r.Key) + len(r.Value))
 }
 
 // Finish makes the added records the database, if they are complete according to head.
@@ -238,6 +237,9 @@ func (im *Importer) complete(head eventlog.Head) error {
 	}
 	if err != nil {
 		return im.writeError(err)
+	}
+	if err := im.file.Sync(); err != nil { // a descriptor that is opened later may not learn of a failed write
+		return err
 	}
 	if err := im.closePart(); err != nil {
 		return err

@@ -282,29 +282,24 @@ func TestImportLeftovers(t *testing.T) {
 // TestImportDiskFails: a disk error ends the import whenever it is noticed, and nothing
 // remains. The error must not look like damage to the database that a repair is reading.
 func TestImportDiskFails(t *testing.T) {
-	broken := errors.New("broken")
-	syncFails := func(im *Importer) {
-		im.file.syncing = make(chan error, 1)
-		im.file.syncing <- broken
-	}
+	syncFails := func(im *Importer) { succeeds(t, im.file.Close()) }
 	diskFull := func(im *Importer) { succeeds(t, im.conn.exec("PRAGMA max_page_count=1")) }
 	for name, c := range map[string]struct {
-		every  int
+		size   int
 		breaks func(*Importer)
 		want   error
 	}{
-		"full":                     {importSyncBytes, diskFull, syscall.ENOSPC},
-		"sync, noticed by a write": {1, syncFails, broken},
-		"sync, noticed at the end": {importSyncBytes, syncFails, broken},
+		"full":                     {100_000, diskFull, syscall.ENOSPC},
+		"sync, noticed by a write": {1 << 20, syncFails, syscall.EBADF},
+		"sync, noticed at the end": {100_000, syncFails, os.ErrClosed},
 	} {
 		dir := filepath.Join(t.TempDir(), "new")
 		im, err := NewImporter(ImportOptions{Dir: dir})
 		succeeds(t, err)
-		im.file.every = c.every
 		c.breaks(im)
 		err = im.Add(&eventlog.Record{
 			Seq: 1, Position: 1, Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: 2},
-			Key: []byte("k"), Value: make([]byte, 100_000), CreateRevision: 2, Version: 1,
+			Key: []byte("k"), Value: make([]byte, c.size), CreateRevision: 2, Version: 1,
 		}, nil)
 		if err == nil {
 			err = im.Finish(eventlog.Head{Position: 1, Seq: 1, Revision: 2})

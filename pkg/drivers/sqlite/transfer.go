@@ -10,19 +10,17 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// receivedBytes is how much of a received database may wait for a sync. A small amount
-// keeps the fsyncs of other logs on this disk short.
-const receivedBytes = 8 << 20
-
 // Receiver makes a database from the pages that a Copy hands out. It is used by one
 // goroutine.
 type Receiver struct {
-	dir  string
-	file *syncingFile
+	dir    string
+	file   *os.File
+	writer *paced.Writer // of file
 }
 
 // NewReceiver begins a database in dir, which must exist and belong to the caller. The
@@ -32,7 +30,7 @@ func NewReceiver(dir string) (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Receiver{dir: dir, file: &syncingFile{File: f, every: receivedBytes}}, nil
+	return &Receiver{dir: dir, file: f, writer: paced.NewWriter(f)}, nil
 }
 
 // Write writes pages, and replaces those that were written before. first is the number of
@@ -41,18 +39,20 @@ func (r *Receiver) Write(first int64, content []byte) error {
 	if first < 1 || first > math.MaxUint32 || len(content)%pageSize != 0 {
 		return fmt.Errorf("%w: %d bytes from page %d on are not whole pages", eventlog.ErrCorrupt, len(content), first)
 	}
-	_, err := r.file.WriteAt(content, (first-1)*pageSize)
+	_, err := r.writer.WriteAt(content, (first-1)*pageSize)
 	return err
 }
 
 // Finish makes a durable database of the first pages, if its head is head and all
 // checksums are correct. So damage at the sender is refused and does not spread.
 func (r *Receiver) Finish(ctx context.Context, pages int64, head eventlog.Head, logger *logrus.Entry) error {
-	err := errors.Join(r.file.synced(), r.file.Truncate(pages*pageSize))
+	err := r.file.Truncate(pages * pageSize)
+	if err == nil {
+		err = r.file.Sync() // a descriptor that is opened later may not learn of a failed write
+	}
 	if err != nil {
 		return errors.Join(err, r.file.Close())
 	}
-	r.file.sync() // runs during the verification
 	err = r.verify(ctx, head, logger)
 	return errors.Join(err, r.Close(), durable.Sync(filepath.Join(r.dir, FileName)), durable.Sync(r.dir))
 }

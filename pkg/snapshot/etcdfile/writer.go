@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -92,7 +93,7 @@ func (w *Writer) Begin(_ context.Context, state snapshot.State) error {
 		}
 		w.file = file
 	}
-	w.buf = bufio.NewWriterSize(w.file, writeBytes)
+	w.buf = bufio.NewWriterSize(paced.NewWriter(w.file), writeBytes)
 	w.db = newDatabase(w.buf, state, w.opt)
 	if _, err := w.buf.Write(make([]byte, metaPages*pageSize)); err != nil {
 		return errors.Join(err, w.Abort())

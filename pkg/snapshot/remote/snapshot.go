@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
@@ -28,7 +29,7 @@ func OpenSnapshot(
 	err = Fetch(ctx, client, func(size int64) (io.Writer, error) {
 		var err error
 		file, err = aside.File(size)
-		return file, err
+		return paced.NewWriter(file), err
 	}, report)
 	if err != nil {
 		if file != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -30,7 +31,7 @@ func newSpool(aside snapshot.Aside, bytes int64) (*spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &spool{file: file, w: bufio.NewWriterSize(file, 1<<20)}, nil
+	return &spool{file: file, w: bufio.NewWriterSize(paced.NewWriter(file), 1<<20)}, nil
 }
 
 func (s *spool) add(key, value []byte, p pair) (pair, error) {
