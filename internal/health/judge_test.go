@@ -66,6 +66,7 @@ func TestJudge(t *testing.T) {
 		{func(a, b *Node) { a.Backup, b.Role = &Backup{Last: now}, Lessor }, Unhealthy, "b has no --snapshot-schedule"},
 		{func(a, b *Node) { a.Backup, a.Role, b.Role = &Backup{Last: now}, Follower, Leader }, Unhealthy, "b has no --snapshot-schedule"},
 		{func(a, _ *Node) { a.Backup, a.Role = &Backup{Last: now}, Lessor }, OK, "Last backup:"},
+		{func(a, b *Node) { a.Progress.SnapshotAfter = b.ID }, OK, "a makes its scheduled snapshot after b"},
 		{func(a, _ *Node) { a.Backup = &Backup{Last: now, Unusable: true} }, Unhealthy, "a cannot make backups"},
 		{func(a, _ *Node) { a.Backup, a.Role = &Backup{Future: true}, Lessor }, OK, "dated after the server's clock"},
 		{shipping(Continuous{}), Unhealthy, "b has no --continuous-backup"},

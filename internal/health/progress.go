@@ -27,6 +27,8 @@ type Progress struct {
 	Snapshot  *Transfer `json:"snapshot,omitempty"`   // that it is receiving
 	Takeover  *Takeover `json:"takeover,omitempty"`   // by which it became the leader
 
+	SnapshotAfter string `json:"snapshot_after,omitempty"` // ID of the member for which its scheduled snapshot waits
+
 	Handover *duty.Handover `json:"handover,omitempty"` // the last one by this server
 	Unable   []duty.Kind    `json:"unable,omitempty"`   // the duties that it could not take over
 	Slow     bool           `json:"slow,omitempty"`     // to write to a shared database
@@ -84,6 +86,10 @@ func (r *Report) judgeProgress(n *Node) {
 		tasks := strings.ReplaceAll(strings.Trim(fmt.Sprint(unable), "[]"), " ", " and ")
 		r.add("standby", n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
 			`Fix the cause that "could not take over" names in its log. This clears within a minute.`)
+	}
+	if id := n.Progress.SnapshotAfter; id != "" && r.Node(id) != nil {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s makes its scheduled snapshot after %s, because nodes take turns.",
+			n.Label(), r.Node(id).Label()))
 	}
 	if h := n.Progress.Handover; h != nil && r.Time.Sub(h.At) < day {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s handed over lease expiry and backups %s ago, because it made no progress with %s.",

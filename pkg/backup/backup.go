@@ -74,7 +74,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Standby, Origin, Held, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but Standby, Turn, Origin, Held, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -103,6 +103,9 @@ type Options struct {
 	// Standby, if set and true, makes another process's backup a minute later if Place does not have it, as when each
 	// process has its own directory.
 	Standby func() bool
+
+	// Turn, if set, waits until no other process makes a backup. The others then wait until release is called, or for limit.
+	Turn func(ctx context.Context, limit time.Duration) (release func(), err error)
 
 	// Doubt returns the reason if older backups may be better than a new one, so that
 	// they must stay; else an empty text.
@@ -377,12 +380,8 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		if err == nil {
 			err = b.checkOrigin(ctx)
 		}
-		if err == nil {
-			if b.exists(ctx, at) {
-				jobs.Report(ctx, jobs.Backup, nil)
-				return // another server has made it
-			}
-			err = b.backup(ctx)
+		if err == nil && !b.exists(ctx, at) { // else another server has made it
+			err = b.backupInTurn(ctx, at)
 		}
 		jobs.Report(ctx, jobs.Backup, err)
 		if err == nil {

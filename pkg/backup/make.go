@@ -19,6 +19,23 @@ import (
 
 const notCleared = "temporary files of an interrupted backup could not be removed"
 
+// backupInTurn makes the backup that was due at a time, unless another process makes it while this one waits.
+func (b *Backups) backupInTurn(ctx context.Context, due time.Time) error {
+	if b.opt.Turn == nil {
+		return b.backup(ctx)
+	}
+	release, err := b.opt.Turn(ctx, 2*b.writeLimit()) // as long again to verify and keep it
+	if err != nil {
+		return err
+	}
+	defer release()
+	// A process that was cut off from the others has got the turn only because none answered.
+	if _, err := b.opt.Mine(); err != nil || b.exists(ctx, due) {
+		return err
+	}
+	return b.backup(ctx)
+}
+
 // backup makes one backup, and removes older ones.
 func (b *Backups) backup(ctx context.Context) error {
 	start := time.Now()
@@ -99,9 +116,13 @@ func (b *Backups) make(ctx context.Context) (made inventory.Snapshot, c Contents
 	return made, c, info.Size(), nil
 }
 
+func (b *Backups) writeLimit() time.Duration {
+	return writeTime + time.Duration(b.opt.Size()/writeRate)*time.Second
+}
+
 // write writes a snapshot within a limited time.
 func (b *Backups) write(ctx context.Context, path string) (Contents, error) {
-	limit := writeTime + time.Duration(b.opt.Size()/writeRate)*time.Second
+	limit := b.writeLimit()
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c, err := b.opt.Write(bounded, path)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
+	"github.com/keelson-io/keelson/internal/cluster/turn"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -74,6 +75,7 @@ type Node struct {
 
 	neighbors neighbors
 	notes     dutyNotes
+	turns     turn.Taker
 
 	diskTimes   diskTimes
 	slowSyncLog jobs.Limiter
@@ -186,6 +188,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveWitness(n.grpc)
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
+	n.serveTurns(n.grpc)
 	n.serveJoin(n.grpc)
 	if n.backfill != nil {
 		n.backfill.Register(n.grpc)

@@ -46,6 +46,9 @@ func (n *Node) Vitals() health.Progress {
 	if v.SnapshotBytes > 0 {
 		p.Snapshot = &health.Transfer{Received: v.ReceivedBytes, Total: v.SnapshotBytes}
 	}
+	if id := n.turns.Behind(); id != 0 {
+		p.SnapshotAfter = health.FormatID(id)
+	}
 	if t := v.Takeover; t != nil {
 		p.Takeover = &health.Takeover{From: health.FormatID(t.From), Cause: string(t.Cause), AgoSeconds: time.Since(t.At).Seconds()}
 	}

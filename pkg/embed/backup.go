@@ -74,7 +74,11 @@ func (s *settings) awaitBucket(ctx context.Context, step func() error) error {
 func (g *generation) ship() { g.backend.set.backups.Ship(g.store, g.data, sharedOf(g.data) != nil) }
 
 func (b *backend) forBackups() service.Server {
-	return service.Server{Server: b, Newest: func() *store.Store { return b.newest().store }, IsNode: b.node != nil}
+	s := service.Server{Server: b, Newest: func() *store.Store { return b.newest().store }, IsNode: b.node != nil}
+	if n, ok := b.node.(hasPeers); ok {
+		s.SnapshotTurn = n.SnapshotTurn
+	}
+	return s
 }
 
 // checkRehearsal keeps a restore drill away from production's database, cluster and backups.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
@@ -25,6 +26,7 @@ type (
 	hasPeers  interface {
 		ControlConn(id uint64) *grpc.ClientConn
 		Role() duty.Role
+		SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), err error)
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)

@@ -67,6 +67,8 @@ type Server struct {
 	driver.Server
 	Newest func() *store.Store // of the newest generation, even if that is not served
 	IsNode bool
+
+	SnapshotTurn func(context.Context, time.Duration) (release func(), err error) // backup.Options.Turn; nil unless IsNode
 }
 
 // Service runs the backups that are configured, which may be none.

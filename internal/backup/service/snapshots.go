@@ -52,6 +52,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Size:     func() int64 { return s.server.Newest().LiveBytes() },
 		Mine:     s.isBackupLeader,
 		Standby:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
+		Turn:     s.server.SnapshotTurn,
 		Doubt:    s.retentionHold,
 		Origin:   s.origin(),
 		FileName: place.stored,

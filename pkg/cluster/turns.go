@@ -1,0 +1,37 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/turn"
+)
+
+const turnService = "keelson.turn.v1.Turn"
+
+func (n *Node) serveTurns(s grpc.ServiceRegistrar) {
+	raftpeer.Serve(s, turnService, raftpeer.Method("State", func(context.Context, struct{}) (turn.State, error) {
+		return n.turns.State(), nil
+	}))
+}
+
+// SnapshotTurn waits until no other node makes a scheduled snapshot. The others then wait until
+// release is called, or for limit. It fails only if ctx ends.
+func (n *Node) SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), _ error) {
+	return n.turns.Take(ctx, limit, n.turnPeers)
+}
+
+func (n *Node) turnPeers() (peers []turn.Peer) {
+	for _, m := range without(n.newest().Members().Members, n.id.Node) {
+		if conn := n.peers.ControlConn(m.ID); conn != nil {
+			peers = append(peers, turn.Peer{ID: m.ID, Ask: func(ctx context.Context) (s turn.State, err error) {
+				err = raftpeer.Invoke(ctx, conn, "/"+turnService+"/State", struct{}{}, &s)
+				return s, err
+			}})
+		}
+	}
+	return peers
+}
