@@ -53,5 +53,9 @@ func (n *Node) HandOver() {
 	defer cancel()
 	if err := log.HandOver(ctx); err != nil {
 		n.log.WithError(err).Warn("handing over the leadership failed: the other nodes elect a leader after the election timeout")
+		return
+	}
+	if !log.Status().Leads {
+		n.deadlines.AwaitSuccessor(ctx)
 	}
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
+	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/internal/cluster/turn"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -76,6 +77,9 @@ type Node struct {
 	neighbors neighbors
 	notes     dutyNotes
 	turns     turn.Taker
+
+	deadlines  deadlines.Replica
+	lessorTerm atomic.Uint64 // in which the lessor runs, or ran last
 
 	diskTimes   diskTimes
 	slowSyncLog jobs.Limiter
@@ -189,6 +193,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
 	n.serveTurns(n.grpc)
+	n.serveDeadlines(n.grpc)
 	n.serveJoin(n.grpc)
 	if n.backfill != nil {
 		n.backfill.Register(n.grpc)

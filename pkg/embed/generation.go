@@ -92,14 +92,14 @@ func (g *generation) load(ctx context.Context) error {
 	}
 	g.store, g.front = s, s
 	g.hub = watch.New(s, watchOptions(b.set, b.open))
-	leases := lease.Options{Logger: b.log}
+	leases := lease.Options{Logger: b.log, Keys: s.LeaseKeys, Begin: g.passDeadlines()}
 	if shared := sharedOf(g.data); shared != nil {
 		notes := sharedLeases{shared, s}
 		leases.Shared, g.front = notes, sharedStore{s, notes}
 	}
 	g.lessor = lease.New(g.revoke, leases)
 	for _, l := range s.Leases() {
-		g.lessor.Granted(l.ID, l.TTL, l.Owner)
+		g.lessor.GrantedAt(l.ID, l.TTL, l.Owner, l.Seq)
 	}
 	current, compacted := s.Revision()
 	g.purger.base = current
@@ -122,7 +122,7 @@ func (g *generation) patient() bool {
 // the order of the log, by one goroutine at a time, and does not block.
 func (g *generation) applied(a store.Applied) {
 	for _, l := range a.Granted {
-		g.lessor.Granted(l.ID, l.TTL, l.Owner)
+		g.lessor.GrantedAt(l.ID, l.TTL, l.Owner, l.Seq)
 	}
 	for _, id := range a.Revoked {
 		g.lessor.Revoked(id)

@@ -7,9 +7,31 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )
+
+// passDeadlines returns how the deadlines of leases pass from one lessor to the next, or nil on a single server.
+func (g *generation) passDeadlines() deadlines.Begin {
+	if n, ok := g.backend.node.(hasPeers); ok {
+		return n.Deadlines()
+	}
+	if log, ok := g.data.(hasRoster); ok {
+		if db, ok := log.Roster().(deadlines.Database); ok { // driver.Roster is released, so it cannot gain these methods
+			return deadlines.Shared(reportingDatabase{db}, g.backend.log)
+		}
+	}
+	return nil
+}
+
+// reportingDatabase prepares the errors of a renewal for clients.
+type reportingDatabase struct{ deadlines.Database }
+
+func (db reportingDatabase) Renew(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
+	renewed, err := db.Database.Renew(ctx, id, ttl)
+	return renewed, unavailable(ctx, err)
+}
 
 // sharedStore is the store of a shared database, as the server uses it.
 type sharedStore struct {
@@ -38,12 +60,19 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 		}
 	}
 	resp, err := s.Store.LeaseGrant(ctx, id, ttl)
-	if err == nil && existed { // the earlier lease was revoked just now
+	if err != nil {
+		return nil, err
+	}
+	if existed { // the earlier lease was revoked just now
 		if err := s.leases.ForgetLeases(ctx, []int64{id}); err != nil {
 			return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
 		}
 	}
-	return resp, err
+	// The lessor may yet store the deadline of an earlier lease, which the next lessor must not take for this one's.
+	if _, err := s.leases.Notes.RenewLease(ctx, id, time.Duration(ttl)*time.Second); err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
+	}
+	return resp, nil
 }
 
 // sharedLeases is how the lessors of several instances work together.

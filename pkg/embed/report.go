@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
@@ -27,6 +28,7 @@ type (
 		ControlConn(id uint64) *grpc.ClientConn
 		Role() duty.Role
 		SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), err error)
+		Deadlines() deadlines.Begin
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)

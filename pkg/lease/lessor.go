@@ -2,10 +2,10 @@
 // them.
 //
 // The leases themselves are in the store's log; the store tells the lessor
-// about every grant and revoke it applies. Deadlines are in memory only, on
-// the one member that runs the lessor, and start again in full whenever that
-// begins (a start, a change of leader), so that no lease ever lives shorter
-// than its TTL.
+// about every grant and revoke it applies. One member runs the lessor, and has
+// the deadlines in memory. In a cluster or on a shared database it inherits them
+// from the previous lessor. A lease whose deadline is not known, as after the
+// start of a single server, gets its full TTL, so that none ever expires early.
 //
 //	store ── Granted ──▶ ┌────────┐ ◀── Renew, Remaining, List ── clients
 //	      ── Revoked ──▶ │ Lessor │
@@ -28,7 +28,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/pkg/share"
+	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 )
 
 // The limits of a lease's TTL in seconds, etcd's.
@@ -45,14 +45,16 @@ const (
 	// defaultRevokeRate bounds the revokes per second, so that a thousand
 	// leases that expire together do not crowd out the clients' writes.
 	defaultRevokeRate = 1000
-	// revokeInterval is the time that Run leaves between two rounds; a round
-	// revokes at most rate × revokeInterval leases, side by side.
-	revokeInterval = 100 * time.Millisecond
+	// revokeInterval is the least time that Run leaves between two rounds; a round
+	// revokes at most rate × revokeInterval leases, side by side. After a slow round,
+	// clients get as much time as it took, up to maxRevokeInterval.
+	revokeInterval    = 100 * time.Millisecond
+	maxRevokeInterval = time.Second
 	// maxDuePerRound limits the due leases that one round queues, to a few milliseconds
 	// under the lock.
 	maxDuePerRound = 10_000
-	// checkpointInterval is how often changed deadlines are shared with other lessors.
-	checkpointInterval = 2 * time.Second
+	// promotionTimeout is how long TimeToLive waits for a new leader's lessor.
+	promotionTimeout = 2 * time.Second
 	// defaultRetryInterval passes before a failed revoke is tried again.
 	defaultRetryInterval = time.Second
 	// never is the deadline of a lease whose TTL ends beyond the clock.
@@ -69,6 +71,14 @@ type Options struct {
 	// Shared is where several lessors of the same leases meet, of which one
 	// runs; nil: there is no other.
 	Shared Shared
+
+	// Keys returns the number of keys that a lease has, to pace the revokes. It must
+	// not block. If it is nil, each lease counts as one key.
+	Keys func(id int64) int
+
+	// Begin passes the deadlines from one lessor to the next. If it is nil, each
+	// Run starts every lease in full.
+	Begin deadlines.Begin
 }
 
 // Lease is a granted lease as List shows it.
@@ -94,6 +104,7 @@ type Lessor struct {
 	retry    time.Duration
 	log      *logrus.Entry
 	shared   Shared // may be nil
+	begin    deadlines.Begin
 
 	// revoke revokes a lease in the store.
 	revoke func(ctx context.Context, id int64) error
@@ -101,22 +112,24 @@ type Lessor struct {
 	// wake has one slot: the earliest due time may have moved.
 	wake chan struct{}
 
-	mu      sync.Mutex
-	granted chan struct{}               // mu; closed by the next Granted
-	primary bool                        // mu; Run is running
-	demoted chan struct{}               // mu; closed when the present Run ends
-	leases  map[int64]*entry            // mu
-	due     dueHeap                     // mu; every lease that is not in expired, while primary
-	expired share.Turns[uint64, *entry] // mu; to be revoked next; some may be revoked already
-	dirty   []*entry                    // mu; whose deadline has changed; empty unless shared
-	stats   Stats                       // mu
+	mu       sync.Mutex
+	granted  chan struct{}    // mu; closed by the next Granted
+	primary  bool             // mu; Run is running
+	term     deadlines.Term   // mu; of the present Run; nil unless primary
+	promoted chan struct{}    // mu; closed while primary; nil without Options.Begin
+	demoted  chan struct{}    // mu; closed when the present Run ends
+	leases   map[int64]*entry // mu
+	due      dueHeap          // mu; every lease that is not in expired, while primary
+	expired  backlog          // mu; to be revoked next; some may be revoked already
+	stats    Stats            // mu
 }
 
-// entry is a lease. All fields but the first four are the lessor's mu.
+// entry is a lease. All fields but the first five are the lessor's mu.
 type entry struct {
 	id      int64
 	ttl     int64
 	owner   uint64
+	seq     int64
 	revoked chan struct{} // closed when the lease is gone
 
 	deadline time.Duration
@@ -125,7 +138,6 @@ type entry struct {
 	due   time.Duration
 	index int // in the heap, -1 when not there
 
-	dirty  bool // in Lessor.dirty
 	warned bool // its failed revoke has been logged
 }
 
@@ -140,32 +152,47 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 	if opt.Logger == nil {
 		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	return &Lessor{
+	if opt.Keys == nil {
+		opt.Keys = func(int64) int { return 1 }
+	}
+	l := &Lessor{
 		clock:    opt.Clock,
 		perRound: max(1, opt.RevokeRate*int(revokeInterval/time.Millisecond)/1000),
 		retry:    opt.RetryInterval,
 		log:      opt.Logger,
 		shared:   opt.Shared,
+		begin:    opt.Begin,
+		expired:  backlog{keys: opt.Keys},
 		revoke:   revoke,
 		wake:     make(chan struct{}, 1),
 		granted:  make(chan struct{}),
 		leases:   make(map[int64]*entry),
 	}
+	if l.begin == nil {
+		l.begin = l.beginInFull
+	} else {
+		l.promoted = make(chan struct{})
+	}
+	return l
 }
 
 // Granted takes in a lease that the store has granted or loaded. Its deadline
 // is a full TTL away. owner is the same for all leases of a user.
-func (l *Lessor) Granted(id, ttl int64, owner uint64) {
+func (l *Lessor) Granted(id, ttl int64, owner uint64) { l.GrantedAt(id, ttl, owner, 0) }
+
+// GrantedAt is Granted with the seq of the grant, which tells the lease from
+// earlier ones with the same id when its deadline is inherited.
+func (l *Lessor) GrantedAt(id, ttl int64, owner uint64, seq int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.drop(id)
-	e := &entry{id: id, ttl: ttl, owner: owner, revoked: make(chan struct{}), index: -1}
+	e := &entry{id: id, ttl: ttl, owner: owner, seq: seq, revoked: make(chan struct{}), index: -1}
 	l.leases[id] = e
 	l.stats.Granted++
 	close(l.granted)
 	l.granted = make(chan struct{})
 	if l.primary {
-		l.resetDeadline(e, l.clock.Now())
+		l.restart(e)
 	}
 }
 
@@ -219,29 +246,34 @@ func (l *Lessor) renew(ctx context.Context, id int64) (int64, error) {
 	for {
 		l.mu.Lock()
 		e, ok := l.leases[id]
-		primary, demoted := l.primary, l.demoted
-		switch now := l.clock.Now(); {
+		primary, term, demoted := l.primary, l.term, l.demoted
+		inTime := primary && ok && l.clock.Now() < e.deadline
+		switch {
 		case !primary && l.shared == nil:
 			l.mu.Unlock()
 			return 0, ErrNotPrimary
 		case !ok:
 			l.mu.Unlock()
 			return 0, ErrNotFound
-		case primary && now < e.deadline:
-			l.resetDeadline(e, now)
+		case inTime:
+			l.restart(e)
 			l.stats.Renewed++
-			l.mu.Unlock()
-			return e.ttl, nil
 		}
 		l.mu.Unlock()
 
-		if !primary {
-			if renewed, err := l.shared.RenewLease(ctx, id, ttlOf(e)); err != nil {
-				return 0, err
-			} else if renewed {
-				return e.ttl, nil
-			}
+		var renewed bool
+		var err error
+		if inTime {
+			renewed, err = term.Await(ctx, id)
+		} else if !primary {
+			renewed, err = l.shared.RenewLease(ctx, id, ttlOf(e))
 			demoted = nil
+		}
+		if err != nil {
+			return 0, err
+		}
+		if renewed {
+			return e.ttl, nil
 		}
 		if err := l.awaitRevoke(ctx, e, demoted); err != nil {
 			return 0, err
@@ -289,9 +321,7 @@ func (l *Lessor) Remaining(id int64) (Lease, bool) {
 // that is not the primary one asks what the others have noted; until they
 // have, the lease shows its whole TTL.
 func (l *Lessor) TimeToLive(ctx context.Context, id int64) (Lease, bool, error) {
-	l.mu.Lock()
-	primary := l.primary
-	l.mu.Unlock()
+	primary := l.awaitPromotion(ctx)
 	lease, ok := l.Remaining(id)
 	if primary || l.shared == nil || !ok {
 		return lease, ok, nil
@@ -301,6 +331,26 @@ func (l *Lessor) TimeToLive(ctx context.Context, id int64) (Lease, bool, error) 
 		lease.Remaining = min(left, lease.Remaining)
 	}
 	return lease, true, err
+}
+
+// awaitPromotion reports whether l is the primary lessor. A cluster asks only its leader, so there l waits
+// for a moment: it is about to inherit the deadlines.
+func (l *Lessor) awaitPromotion(ctx context.Context) bool {
+	l.mu.Lock()
+	primary, promoted := l.primary, l.promoted
+	l.mu.Unlock()
+	if primary || promoted == nil || l.shared != nil {
+		return primary
+	}
+	limit, stop := l.clock.After(promotionTimeout)
+	defer stop()
+	select {
+	case <-promoted:
+		return true
+	case <-limit:
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // List returns the leases, those that expire first first.
@@ -327,8 +377,8 @@ func (l *Lessor) Stats() Stats {
 	return s
 }
 
-// Run makes the lessor the primary one until ctx ends: every lease starts in
-// full, and those that pass their deadline are revoked. A revoke that fails
+// Run makes the lessor the primary one until ctx ends: it inherits the
+// deadlines, and revokes the leases that pass them. A revoke that fails
 // is tried again. It returns nil, after the revokes in flight have returned.
 func (l *Lessor) Run(ctx context.Context) error {
 	defer jobs.Report(ctx, jobs.LeaseExpiry, nil) // the next primary takes over
@@ -336,23 +386,22 @@ func (l *Lessor) Run(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
-	l.promote(expired)
+	term := l.begin(ctx)
+	l.promote(term, expired)
 	defer l.demote()
-	if l.shared != nil {
-		var noting sync.WaitGroup
-		defer noting.Wait()
-		noting.Go(func() { l.checkpointLoop(ctx) })
-	}
-	for {
+	var passing sync.WaitGroup
+	defer passing.Wait()
+	passing.Go(func() { term.Run(ctx) })
+	for ctx.Err() == nil {
 		expired, wait := l.takeExpired()
 		if len(expired) > 0 {
+			began := l.clock.Now()
 			l.revokeAll(ctx, expired)
-			wait = revokeInterval
+			wait = min(max(revokeInterval, l.clock.Now()-began), maxRevokeInterval)
 		}
-		if !l.sleep(ctx, wait, len(expired) > 0) {
-			return nil
-		}
+		l.sleep(ctx, wait, len(expired) > 0)
 	}
+	return nil
 }
 
 // sleep waits for d. Unless whole is set, it ends earlier if a lease may be due sooner than
@@ -373,15 +422,18 @@ func (l *Lessor) sleep(ctx context.Context, d time.Duration, whole bool) bool {
 }
 
 // promote makes l the primary lessor; expired is what inheritExpired returned.
-func (l *Lessor) promote(expired []int64) {
+func (l *Lessor) promote(term deadlines.Term, expired []int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.primary = true
+	l.primary, l.term = true, term
 	l.demoted = make(chan struct{})
-	now := l.clock.Now()
-	for _, e := range l.leases {
-		l.resetDeadline(e, now)
+	if l.promoted != nil {
+		close(l.promoted)
 	}
+	for _, e := range l.leases {
+		l.setDeadline(e, term.Inherit(e.asLease()))
+	}
+	now := l.clock.Now()
 	for _, id := range expired {
 		if e, ok := l.leases[id]; ok {
 			e.deadline, e.due = now, now
@@ -393,35 +445,28 @@ func (l *Lessor) promote(expired []int64) {
 func (l *Lessor) demote() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.primary = false
+	l.primary, l.term = false, nil
+	if l.promoted != nil {
+		l.promoted = make(chan struct{})
+	}
 	close(l.demoted)
 	for _, e := range l.due {
 		e.index = -1
 	}
-	l.due, l.expired = nil, share.Turns[uint64, *entry]{}
+	l.due, l.expired = nil, backlog{keys: l.expired.keys}
 }
 
 // takeExpired returns leases to revoke now, as many as a round may have, and
-// the time until the next one is due. Owners take turns: where thousands of one
-// owner's leases expire together, the locks of others still end in time.
+// the time until the next one is due.
 func (l *Lessor) takeExpired() ([]*entry, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.clock.Now()
 	for n := 0; len(l.due) > 0 && l.due[0].due <= now && n < maxDuePerRound; n++ {
-		e := heap.Pop(&l.due).(*entry)
-		l.expired.Push(e.owner, e)
+		l.expired.push(heap.Pop(&l.due).(*entry))
 	}
-	var expired []*entry
-	for len(expired) < l.perRound {
-		e, ok := l.expired.Pop()
-		if !ok {
-			break
-		}
-		if l.leases[e.id] != e {
-			continue
-		}
-		expired = append(expired, e)
+	expired := l.expired.round(l.perRound, func(e *entry) bool { return l.leases[e.id] == e })
+	for _, e := range expired {
 		e.due = addSaturated(now, l.retry)
 		heap.Push(&l.due, e)
 	}
@@ -477,15 +522,21 @@ func (l *Lessor) recordRevoke(ctx context.Context, e *entry, err error) {
 // ttlOf returns e's TTL, or the longest there is.
 func ttlOf(e *entry) time.Duration { return time.Duration(min(e.ttl, MaxTTL)) * time.Second }
 
-// resetDeadline gives e a full TTL from now. mu is held and l is primary.
-func (l *Lessor) resetDeadline(e *entry, now time.Duration) {
-	if l.shared != nil && !e.dirty {
-		e.dirty = true
-		l.dirty = append(l.dirty, e)
-	}
+func (e *entry) asLease() deadlines.Lease {
+	return deadlines.Lease{ID: e.id, Seq: e.seq, TTL: ttlOf(e)}
+}
+
+// restart gives e its full TTL. mu is held and l is primary.
+func (l *Lessor) restart(e *entry) {
+	l.term.Restart(e.asLease())
+	l.setDeadline(e, ttlOf(e))
+}
+
+// setDeadline lets e expire after left. mu is held and l is primary.
+func (l *Lessor) setDeadline(e *entry, left time.Duration) {
 	e.deadline = never
 	if e.ttl <= MaxTTL {
-		e.deadline = addSaturated(now, ttlOf(e))
+		e.deadline = addSaturated(l.clock.Now(), max(0, left))
 	}
 	e.due = e.deadline
 	if e.index >= 0 {
@@ -508,6 +559,9 @@ func (l *Lessor) drop(id int64) bool {
 		return false
 	}
 	delete(l.leases, id)
+	if l.primary {
+		l.term.Drop(id)
+	}
 	if e.index >= 0 {
 		heap.Remove(&l.due, e.index)
 	}
@@ -515,8 +569,8 @@ func (l *Lessor) drop(id int64) bool {
 	return true
 }
 
-// view returns e as seen at now. mu is held. Without a Run nothing expires:
-// the TTL will start in full.
+// view returns e as seen at now. mu is held. Without a Run nothing expires,
+// and the lease shows its full TTL.
 func (l *Lessor) view(e *entry, now time.Duration) Lease {
 	remaining := ttlOf(e)
 	if l.primary {
@@ -532,30 +586,4 @@ func addSaturated(a, b time.Duration) time.Duration {
 		return never
 	}
 	return a + b
-}
-
-// dueHeap orders leases by due; it implements heap.Interface.
-type dueHeap []*entry
-
-func (h dueHeap) Len() int           { return len(h) }
-func (h dueHeap) Less(i, j int) bool { return h[i].due < h[j].due }
-func (h dueHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
-}
-
-func (h *dueHeap) Push(x any) {
-	e := x.(*entry)
-	e.index = len(*h)
-	*h = append(*h, e)
-}
-
-func (h *dueHeap) Pop() any {
-	old := *h
-	n := len(old) - 1
-	e := old[n]
-	old[n] = nil
-	*h = old[:n]
-	e.index = -1
-	return e
 }

@@ -100,38 +100,6 @@ func (l *Lessor) expiredBefore(ctx context.Context) ([]int64, error) {
 	return expired, nil
 }
 
-// checkpointLoop shares changed deadlines with the other lessors until ctx ends.
-func (l *Lessor) checkpointLoop(ctx context.Context) {
-	for l.sleep(ctx, checkpointInterval, true) {
-		left := l.takeDirty()
-		if len(left) == 0 {
-			continue
-		}
-		// After an error other lessors show these leases with a little more time than
-		// they have.
-		err := l.shared.NoteLeases(ctx, left)
-		jobs.Report(ctx, jobs.LeaseDeadlines, err)
-		if err != nil && ctx.Err() == nil {
-			l.log.WithError(err).Warnf("cannot publish the remaining TTL of %d leases to other instances", len(left))
-		}
-	}
-}
-
-// takeDirty returns the remaining time of the leases whose deadline has changed.
-func (l *Lessor) takeDirty() map[int64]time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	left, now := make(map[int64]time.Duration, len(l.dirty)), l.clock.Now()
-	for _, e := range l.dirty {
-		e.dirty = false
-		if l.leases[e.id] == e {
-			left[e.id] = max(0, e.deadline-now)
-		}
-	}
-	l.dirty = nil
-	return left
-}
-
 // confirmExpired filters out the leases that another lessor has renewed.
 func (l *Lessor) confirmExpired(ctx context.Context, expired []*entry) []*entry {
 	ids := make([]int64, len(expired))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -34,6 +35,29 @@ func (l *Log) Status() Status {
 func (l *Log) Leadership() (Status, <-chan struct{}) {
 	_, changed := l.node.changes.now()
 	return l.Status(), changed
+}
+
+// TermBefore returns the last term before term that has entries in the Raft log, or 0 if the entries in memory do not
+// show it. The node must have applied an entry of term, or of a later one.
+func (l *Log) TermBefore(term uint64) uint64 {
+	mem := l.node.disk.mem
+	applied, _ := l.applied.index.now()
+	first, _ := mem.FirstIndex() // it cannot fail
+	last, _ := mem.LastIndex()
+	if applied < first {
+		return 0
+	}
+	// An entry that is discarded meanwhile has the term 0.
+	termAt := func(i int) uint64 {
+		t, _ := mem.Term(first - 1 + uint64(i))
+		return t
+	}
+	count := int(min(applied, last) + 2 - first)
+	later := sort.Search(count, func(i int) bool { return termAt(i) >= term })
+	if later == 0 || later == count {
+		return 0
+	}
+	return termAt(later - 1)
 }
 
 // MoveLeader hands the leadership to node id. It returns when that node leads, or when

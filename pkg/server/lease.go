@@ -191,8 +191,11 @@ func (s *Server) renewAsLeader(ctx context.Context, id int64) (int64, error) {
 	if !s.ledSince(term) {
 		return 0, lease.ErrNotPrimary
 	}
-	if err != nil { // the lessor may have learned of a grant meanwhile
-		return s.renewLocal(ctx, id)
+	if err == nil {
+		return ttl, nil
 	}
-	return ttl, nil
+	if _, err := s.renewLocal(ctx, id); err != nil {
+		return 0, err
+	}
+	return s.renewAsLeader(ctx, id) // the lessor has learned of a grant meanwhile
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,6 +16,7 @@ import (
 type Lease struct {
 	ID, TTL int64
 	Owner   uint64
+	Seq     int64 // of the record that has granted it
 }
 
 // LeaseGrant grants a lease for ttl seconds. If id is 0, the store chooses one. The
@@ -59,6 +61,16 @@ func (s *Store) Lease(id int64) (Lease, bool) {
 		return Lease{}, false
 	}
 	return g.asLease(), true
+}
+
+// LeaseKeys returns the number of keys that are attached to lease id.
+func (s *Store) LeaseKeys(id int64) int {
+	attached := s.current().attached
+	end := attached.Count()
+	if id < math.MaxInt64 {
+		end = attached.CountBefore(string(leaseKeyOf(id + 1)))
+	}
+	return end - attached.CountBefore(string(leaseKeyOf(id)))
 }
 
 // LeaseTimeToLive returns lease id as it was granted. If r asks for the lease's keys,

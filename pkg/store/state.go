@@ -163,7 +163,9 @@ type grant struct {
 	owner owner
 }
 
-func (g grant) asLease() Lease         { return Lease{ID: g.lease.id(), TTL: g.ttl, Owner: uint64(g.owner)} }
+func (g grant) asLease() Lease {
+	return Lease{ID: g.lease.id(), TTL: g.ttl, Owner: uint64(g.owner), Seq: g.seq}
+}
 func (g grant) Key() string            { return string(g.lease) }
 func (g grant) Weight() cowtree.Weight { return cowtree.Weight{Count: 1} }
 

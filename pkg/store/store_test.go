@@ -181,7 +181,7 @@ func TestReopen(t *testing.T) {
 	if left.GrantedTTL != 60 || len(left.Keys) != 1 || string(left.Keys[0]) != "l" || left.Header.Revision != before.Revision {
 		t.Fatalf("the lease: %v", left)
 	}
-	if got := g.Leases(); len(got) != 1 || got[0] != (Lease{ID: lease.ID, TTL: 60}) {
+	if got := g.Leases(); len(got) != 1 || got[0] != (Lease{ID: lease.ID, TTL: 60, Seq: got[0].Seq}) {
 		t.Fatalf("leases: %v", got)
 	}
 	if resp, err := g.LeaseRevoke(t.Context(), lease.ID); err != nil || resp.Header.Revision != before.Revision+1 {

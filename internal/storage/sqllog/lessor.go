@@ -54,7 +54,7 @@ func (l *Log) Claim(ctx context.Context, first bool) (held bool, err error) {
 	defer l.lockPeriodic()()
 	defer l.watchLocks()()
 	err = l.Pool.With(ctx, func(c Conn) (err error) {
-		if held, err = c.Claim(ctx, first); held || err != nil || !first {
+		if held, err = l.tenure.claim(ctx, c, first); held || err != nil || !first {
 			return err
 		}
 		return l.checkLessorRow(ctx, c)
@@ -146,6 +146,10 @@ func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) erro
 	if !l.Others.Load() {
 		return nil
 	}
+	return l.storeDeadlines(ctx, left)
+}
+
+func (l *Log) storeDeadlines(ctx context.Context, left map[int64]time.Duration) error {
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), deadlineRows) {
 		times := make([]time.Duration, len(ids))
 		for i, id := range ids {

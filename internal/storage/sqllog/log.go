@@ -64,6 +64,8 @@ type Log struct {
 	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
 	readers, scans, scanStarts chan struct{}
 
+	tenure tenure
+
 	values    *sharedlog.Values
 	heads     sharedlog.Calls[Head]
 	renewals  sharedlog.Calls[sharedlog.Renewals]

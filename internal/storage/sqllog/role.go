@@ -47,7 +47,7 @@ const (
 	// vacantLooks is how often an instance that stands back must find the role free. The others look as often.
 	vacantLooks = 3
 	// steadyTerm is how long an instance stands back after it has won and lost the role twice within that time.
-	// Each new term gives all leases their full time again.
+	// Each new term delays the expiry of leases.
 	steadyTerm = 10 * time.Minute
 )
 

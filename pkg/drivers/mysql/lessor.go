@@ -3,6 +3,8 @@ package mysql
 import (
 	"cmp"
 	"context"
+	"database/sql"
+	"errors"
 	"slices"
 	"time"
 
@@ -16,22 +18,29 @@ import (
 // that a lease was renewed, or that it has expired, whichever came first.
 
 const (
-	// claimLessor takes (?) or keeps the row. If the time in the row is too far ahead,
-	// another clock has set it: that of the server before a failover. The row is then
-	// free, and even its holder must take it again, since the times of the renewals come
-	// from that clock, too.
-	claimLessor = "UPDATE keelson_lessor SET holder = ?, until = UTC_TIMESTAMP(6) + INTERVAL ? SECOND, turns = turns + 1 WHERE id = 1" +
-		" AND IF(until > UTC_TIMESTAMP(6) AND until < UTC_TIMESTAMP(6) + INTERVAL ? SECOND, holder = ?, ?)"
+	// If the time in the row is too far ahead, another clock has set it: that of the server
+	// before a failover. The row is then free, and even its holder must take it again, since
+	// the times of the renewals come from that clock, too. The 20 s are sqllog.MaxClaim.
+	claimRuns = "until > UTC_TIMESTAMP(6) AND until < UTC_TIMESTAMP(6) + INTERVAL 20 SECOND"
 
-	// An instance that takes the row gives every lease its full time again, so it deletes
-	// earlier renewals. Expired leases stay, since their revoke may be under way. An
-	// instance that keeps the row only deletes the remains of leases that clients have
-	// revoked.
+	// lockLessor returns whether this instance had the row last, and for how many microseconds it has been free.
+	lockLessor = "SELECT holder = ?, TIMESTAMPDIFF(MICROSECOND, until, UTC_TIMESTAMP(6)) FROM keelson_lessor WHERE id = 1 FOR UPDATE"
+	takeLessor = "UPDATE keelson_lessor SET holder = ?, until = UTC_TIMESTAMP(6) + INTERVAL ? SECOND, turns = turns + 1 WHERE id = 1"
+	keepLessor = takeLessor + " AND holder = ? AND " + claimRuns
+
+	// Expired leases always stay, since their revoke may be under way. An instance that
+	// keeps the row only deletes the remains of leases that clients have revoked.
 	clearRenewals  = "DELETE FROM keelson_renewal WHERE NOT expired AND (? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR)"
 	clearDeadlines = "DELETE FROM keelson_deadline WHERE ? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"
 
-	selectTaken   = "SELECT until > UTC_TIMESTAMP(6) FROM keelson_lessor WHERE id = 1"
-	releaseLessor = "UPDATE keelson_lessor SET until = UTC_TIMESTAMP(6) WHERE id = 1 AND holder = ?"
+	extendDeadlines = "INSERT INTO keelson_deadline (lease, until) SELECT lease, until FROM keelson_renewal WHERE NOT expired" + orPostpone
+	shiftDeadlines  = "UPDATE keelson_deadline SET until = until + INTERVAL ? MICROSECOND"
+	selectMarked    = "SELECT COUNT(*) > 0 FROM keelson_deadline WHERE lease = 0"
+
+	selectTaken = "SELECT " + claimRuns + " FROM keelson_lessor WHERE id = 1"
+
+	// releaseLessor leaves a free row alone, because its time tells the next claim about the database's clock.
+	releaseLessor = "UPDATE keelson_lessor SET until = UTC_TIMESTAMP(6) WHERE id = 1 AND holder = ? AND " + claimRuns
 
 	// holdLessor locks the row until the transaction ends: nobody can take it before.
 	holdLessor = "UPDATE keelson_lessor SET turns = turns + 1 WHERE id = 1 AND holder = ? AND until > UTC_TIMESTAMP(6)"
@@ -45,11 +54,12 @@ const (
 	selectLeft    = "SELECT lease, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), until) / 1e6 FROM keelson_renewal WHERE NOT expired AND lease IN "
 	selectExpired = "SELECT lease FROM keelson_renewal WHERE expired"
 
-	// The lessor writes deadlines for other instances to show.
 	insertDeadlines = "INSERT INTO keelson_deadline (lease, until) VALUES "
 	deadline        = "(?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)"
-	orMove          = " ON DUPLICATE KEY UPDATE until = VALUES(until)"
-	selectTimeLeft  = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6 FROM (" +
+	orPostpone      = " ON DUPLICATE KEY UPDATE keelson_deadline.until = GREATEST(keelson_deadline.until, VALUES(until))"
+	selectTimesLeft = "SELECT lease, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), until) / 1e6 FROM (" +
+		"SELECT lease, until FROM keelson_renewal WHERE NOT expired UNION ALL SELECT lease, until FROM keelson_deadline) n"
+	selectTimeLeft = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6 FROM (" +
 		"SELECT until FROM keelson_renewal WHERE lease = ? UNION ALL SELECT until FROM keelson_deadline WHERE lease = ?) n"
 
 	deleteDeadlines = "DELETE FROM keelson_deadline WHERE lease IN "
@@ -57,21 +67,59 @@ const (
 
 	// maxTTL, in seconds, is a time that a DATETIME can hold. A lease may have more.
 	maxTTL = int64(sharedlog.MaxLeft / time.Second)
+
+	claimSeconds = int(sharedlog.ClaimTerm / time.Second)
 )
 
-func (c conn) Claim(ctx context.Context, first bool) (held bool, err error) {
+func (c conn) Claim(ctx context.Context, kind sqllog.ClaimKind) (held bool, err error) {
 	err = c.Transaction(ctx, func() (err error) {
-		held, err = c.update(ctx, claimLessor, c.l.core.Instance, int(sharedlog.ClaimTerm/time.Second),
-			int((sharedlog.ClaimTerm+sharedlog.ClockSlack)/time.Second), c.l.core.Instance, first)
-		if !held {
+		if kind != sqllog.Keep {
+			held, err = c.takeLessor(ctx, kind == sqllog.Regain)
 			return err
 		}
-		if err := c.Exec(ctx, clearRenewals, first); err != nil {
+		if held, err = c.update(ctx, keepLessor, c.l.core.Instance, claimSeconds, c.l.core.Instance); !held {
 			return err
 		}
-		return c.Exec(ctx, clearDeadlines, first)
+		return c.clearLeases(ctx, false)
 	})
 	return held, err
+}
+
+// takeLessor is Claim for an instance that is not the lessor yet.
+func (c conn) takeLessor(ctx context.Context, regain bool) (bool, error) {
+	var own, marked bool
+	var vacant int64
+	if err := c.QueryRow(ctx, lockLessor, c.l.core.Instance).Scan(&own, &vacant); errors.Is(err, sql.ErrNoRows) {
+		return false, nil // the caller explains it
+	} else if err != nil {
+		return false, err
+	}
+	ahead := -vacant >= sqllog.MaxClaim.Microseconds()
+	free := ahead || vacant >= 0
+	if !own && !free || regain && (ahead || !own) {
+		return false, nil
+	}
+	if held, err := c.update(ctx, takeLessor, c.l.core.Instance, claimSeconds); !held {
+		return false, err
+	}
+	if err := c.QueryRow(ctx, selectMarked).Scan(&marked); err != nil {
+		return false, err
+	}
+	if ahead || !marked && !regain {
+		return true, c.clearLeases(ctx, true)
+	}
+	if err := c.Exec(ctx, extendDeadlines); err != nil {
+		return false, err
+	}
+	return true, c.Exec(ctx, shiftDeadlines, max(0, vacant))
+}
+
+// clearLeases deletes the renewals and deadlines: all, or only those that have long passed.
+func (c conn) clearLeases(ctx context.Context, all bool) error {
+	if err := c.Exec(ctx, clearRenewals, all); err != nil {
+		return err
+	}
+	return c.Exec(ctx, clearDeadlines, all)
 }
 
 // update runs a statement and reports whether it has found a row to change.
@@ -141,5 +189,17 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 	for i, id := range ids {
 		args = append(args, id, left[i].Microseconds())
 	}
-	return c.Exec(ctx, insertDeadlines+list(deadline, len(ids))+orMove, args...)
+	return c.Exec(ctx, insertDeadlines+list(deadline, len(ids))+orPostpone, args...)
+}
+
+func (c conn) MarkDeadlines(ctx context.Context, set bool) error {
+	return c.Transaction(ctx, func() error {
+		if held, err := c.update(ctx, holdLessor, c.l.core.Instance); !held {
+			return cmp.Or(err, ErrNotLessor)
+		}
+		if set {
+			return c.SetDeadlines(ctx, []int64{0}, []time.Duration{sharedlog.MaxLeft})
+		}
+		return c.Exec(ctx, clearDeadlines, true)
+	})
 }

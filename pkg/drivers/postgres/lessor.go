@@ -15,29 +15,40 @@ import (
 // was renewed, or that it has expired, whichever came first.
 
 const (
-	// claimLessor takes ($3) or keeps the row. An instance that takes it gives every
-	// lease its full time again, so it deletes earlier renewals. Expired leases stay,
-	// since their revoke may be under way. An instance that keeps the row only deletes
-	// the remains of leases that clients have revoked.
+	// claimLessor takes ($3), regains ($3 and $5) or keeps the row; see sqllog.Leases. Expired
+	// leases always stay, since their revoke may be under way. An instance that keeps the row
+	// only deletes the remains of leases that clients have revoked.
 	//
 	// If the time in the row is too far ahead, another clock has set it: that of the
 	// server before a failover. The row is then free, and even its holder must take it
 	// again, since the times of the renewals come from that clock, too.
 	claimLessor = `WITH claimed AS (
-			UPDATE keelson.lessor SET holder = $1, until = now() + $2 * interval '1 second'
-			WHERE id = 1 AND CASE WHEN until > now() AND until < now() + $4 * interval '1 second'
-				THEN holder = $1 ELSE $3 END
-			RETURNING id
+			UPDATE keelson.lessor l SET holder = $1, until = now() + $2 * interval '1 second'
+			FROM (SELECT until, until >= now() + $4 * interval '1 second' AS ahead FROM keelson.lessor WHERE id = 1) was
+			WHERE id = 1 AND CASE WHEN l.until >= now() + $4 * interval '1 second' THEN $3 AND NOT $5
+				WHEN l.until > now() OR $5 THEN holder = $1 ELSE $3 END
+			RETURNING greatest(0, extract(epoch FROM now() - was.until)) * interval '1 second' AS vacant,
+				$3 AND (was.ahead OR NOT $5 AND NOT EXISTS (SELECT 1 FROM keelson.deadline WHERE lease = 0)) AS clears
+		), postponed AS (
+			INSERT INTO keelson.deadline (lease, until)
+			SELECT lease, max(until) + vacant FROM claimed, (` + selectDeadlines + `) n
+			WHERE $3 AND NOT clears GROUP BY lease, vacant ORDER BY lease
+			` + orPostpone + `
 		), cleared AS (
-			DELETE FROM keelson.renewal
-			WHERE NOT expired AND ($3 OR until < now() - interval '1 hour') AND EXISTS (SELECT 1 FROM claimed)
+			DELETE FROM keelson.renewal USING claimed WHERE NOT expired AND (clears OR NOT $3 AND until < now() - interval '1 hour')
 		), past AS (
-			DELETE FROM keelson.deadline
-			WHERE ($3 OR until < now() - interval '1 hour') AND EXISTS (SELECT 1 FROM claimed)
+			DELETE FROM keelson.deadline USING claimed WHERE clears OR NOT $3 AND until < now() - interval '1 hour'
 		)
 		SELECT count(*), ` + unawaited + ` FROM claimed`
 
-	releaseLessor = "UPDATE keelson.lessor SET until = now() WHERE id = 1 AND holder = $1 RETURNING " + unawaited
+	selectDeadlines = "SELECT lease, until FROM keelson.deadline UNION ALL SELECT lease, until FROM keelson.renewal WHERE NOT expired"
+	orPostpone      = "ON CONFLICT (lease) DO UPDATE SET until = greatest(deadline.until, excluded.until)"
+
+	// claimRuns says whether an instance holds the row. The 20 s are sqllog.MaxClaim.
+	claimRuns = "until > now() AND until < now() + interval '20 seconds'"
+
+	// releaseLessor leaves a free row alone, because its time tells the next claim about the database's clock.
+	releaseLessor = "UPDATE keelson.lessor SET until = now() WHERE id = 1 AND holder = $1 AND " + claimRuns + " RETURNING " + unawaited
 
 	renewLeases = `INSERT INTO keelson.renewal (lease, until, expired)
 		SELECT lease, now() + ttl * interval '1 second', false FROM unnest($1::bigint[], $2::bigint[]) AS r (lease, ttl)
@@ -57,17 +68,29 @@ const (
 	selectLeft = `SELECT lease, extract(epoch FROM until - now())::double precision FROM keelson.renewal
 		WHERE lease = ANY($1) AND NOT expired`
 
-	selectTaken   = "SELECT until > now() FROM keelson.lessor WHERE id = 1"
+	selectTaken   = "SELECT " + claimRuns + " FROM keelson.lessor WHERE id = 1"
 	selectHolds   = "SELECT count(*) > 0 FROM keelson.lessor WHERE id = 1 AND holder = $1 AND until > now()"
 	selectExpired = "SELECT lease FROM keelson.renewal WHERE expired ORDER BY lease"
 
-	// upsertDeadlines writes deadlines for other instances to show.
 	upsertDeadlines = `WITH noted AS (
 			INSERT INTO keelson.deadline (lease, until)
 			SELECT lease, now() + seconds * interval '1 second' FROM unnest($1::bigint[], $2::double precision[]) AS r (lease, seconds)
-			ON CONFLICT (lease) DO UPDATE SET until = excluded.until
+			` + orPostpone + `
 		)
-		SELECT ` + unawaited
+		SELECT ` + hearWarnings
+
+	// markDeadlines sets the mark ($2), or deletes all deadlines. Like expireLeases, it keeps the next lessor waiting.
+	markDeadlines = `WITH held AS (
+			SELECT id FROM keelson.lessor WHERE id = 1 AND holder = $1 AND until > now() FOR SHARE
+		), marked AS (
+			INSERT INTO keelson.deadline (lease, until) SELECT 0, now() + interval '100 years' FROM held WHERE $2 ON CONFLICT DO NOTHING
+		), cleared AS (
+			DELETE FROM keelson.deadline USING held WHERE NOT $2
+		)
+		SELECT count(*) > 0, ` + hearWarnings + ` FROM held`
+
+	selectTimesLeft = "SELECT lease, extract(epoch FROM until - now())::double precision FROM (" + selectDeadlines + ") n"
+
 	selectTimeLeft = `SELECT extract(epoch FROM max(until) - now())::double precision FROM (
 			SELECT until FROM keelson.renewal WHERE lease = $1
 			UNION ALL SELECT until FROM keelson.deadline WHERE lease = $2
@@ -77,9 +100,10 @@ const (
 		DELETE FROM keelson.renewal WHERE lease = ANY($1)`
 )
 
-func (c conn) Claim(ctx context.Context, first bool) (bool, error) {
+func (c conn) Claim(ctx context.Context, kind sqllog.ClaimKind) (bool, error) {
 	var claimed int
-	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, (sharedlog.ClaimTerm+sharedlog.ClockSlack).Seconds()).Scan(&claimed, nil)
+	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(),
+		kind != sqllog.Keep, sqllog.MaxClaim.Seconds(), kind == sqllog.Regain).Scan(&claimed, nil)
 	return claimed > 0, err
 }
 
@@ -124,5 +148,14 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 	for i, d := range left {
 		seconds[i] = d.Seconds()
 	}
-	return c.Exec(ctx, upsertDeadlines, ids, seconds)
+	return commit(c.pg, func() error { return c.Exec(ctx, upsertDeadlines, ids, seconds) })
+}
+
+func (c conn) MarkDeadlines(ctx context.Context, set bool) error {
+	var held bool
+	err := commit(c.pg, func() error { return c.QueryRow(ctx, markDeadlines, c.l.core.Instance, set).Scan(&held, nil) })
+	if err == nil && !held {
+		return ErrNotLessor
+	}
+	return err
 }
