@@ -16,7 +16,7 @@ import (
 
 const (
 	// takeover is the longest time in which no instance expires leases after the loss of
-	// the one that did. Then the full TTL of every lease starts again.
+	// the one that did. A short lease then gets its full TTL once more.
 	takeover = 15 * time.Second
 
 	// ttl is shorter than takeover: the next instance must give leases that are kept
@@ -99,6 +99,36 @@ func testLessor(t *testing.T, begin, over func(*testing.T, *instance)) {
 			over(t, first)
 		},
 	}.Test(t)
+}
+
+// TestLeasesKeepTheirTime: no change of the lessor renews a lease, or loses the old lessor's last renewal.
+func TestLeasesKeepTheirTime(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c := startCluster(t, 2)
+	first := c.lessor()
+	abandoned, renewed := faults.NewLongLease(t, first.client(t)), faults.NewLongLease(t, first.client(t))
+	time.Sleep(55 * time.Second) // more than a takeover may add
+	aged := time.Now()
+	old, next := first, c.instances[0]
+	if next == old {
+		next = c.instances[1]
+	}
+	terms := func() int { return strings.Count(string(next.Log()), `"this instance expires leases"`) }
+	for _, how := range []string{"kill -9", "SIGTERM", "SIGTERM"} {
+		before := terms()
+		renewed.Renew(old.client(t))
+		if how == "kill -9" {
+			old.Kill()
+		} else if err := old.Stop(); err != nil {
+			t.Error(err)
+		}
+		harness.Eventually(t, "the other instance takes over", func() bool { return terms() > before })
+		old.Restart()
+		renewed.Deadline(next.client(t), how)
+		abandoned.NotRenewedSince(aged, next.client(t), how)
+		old, next = next, old
+	}
 }
 
 // TestLeasesLinearizable: requests through all instances take effect in one order, and
