@@ -42,3 +42,12 @@ var (
 	CheckUnused = checkUnused
 	FirstSteps  = migrations[0]
 )
+
+// HolderLock is the name of the lock that marks the holder of the head, as an expression.
+const HolderLock = holderLock
+
+// EndDeadSessions looks for dead sessions now.
+func (l *Log) EndDeadSessions(ctx context.Context) error {
+	_, err := pool{l}.EndDeadSessions(ctx)
+	return err
+}

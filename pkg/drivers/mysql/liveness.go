@@ -40,6 +40,10 @@ const (
 	selectSlowHolder = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID = IS_USED_LOCK(" + holderLock + ")" +
 		" AND (COMMAND = 'Sleep' OR STATE IN ('Writing to net', 'Sending to client')) AND (TIME >= 2 /*M! OR TIME_MS > 1400 */)"
 
+	// killHolder ends a session only if it has the lock on the server that runs the statement; no session has the ID 0.
+	// ProxySQL answers KILL with a plain number itself, and takes that for the ID of one of its own clients.
+	killHolder = "KILL IF(IS_USED_LOCK(" + holderLock + ") = ?, ?, 0)"
+
 	codeNoSession = 1094
 )
 
@@ -57,7 +61,7 @@ func (p pool) EndDeadSessions(ctx context.Context) (ids []int64, err error) {
 		if err := c.QueryRow(ctx, selectSlowHolder).Scan(&id); err != nil {
 			return err
 		}
-		if err := c.Exec(ctx, "KILL ?", id); err != nil {
+		if err := c.Exec(ctx, killHolder, id, id); err != nil {
 			return err
 		}
 		ids = append(ids, id)
