@@ -103,12 +103,25 @@ type conn struct {
 }
 
 func (c conn) Exec(ctx context.Context, query string, args ...any) error {
+	if c.needsBatch(query, args) {
+		return c.sendOne(ctx, query, args, func(pgx.Rows) error { return nil })
+	}
 	_, err := c.pg.Exec(ctx, c.l.qualify(query), args...)
 	return err
 }
 
 func (c conn) QueryRow(ctx context.Context, query string, args ...any) sqllog.Row {
-	return c.pg.QueryRow(ctx, c.l.qualify(query), args...)
+	if !c.needsBatch(query, args) {
+		return c.pg.QueryRow(ctx, c.l.qualify(query), args...)
+	}
+	return sqllog.RowFunc(func(dest ...any) error {
+		return c.sendOne(ctx, query, args, func(rows pgx.Rows) error {
+			if !rows.Next() {
+				return pgx.ErrNoRows
+			}
+			return rows.Scan(dest...)
+		})
+	})
 }
 
 func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func() error) error {
@@ -117,11 +130,18 @@ func (c conn) Each(ctx context.Context, query string, args, dest []any, fn func(
 			dest[i] = (*pgtype.DriverBytes)(raw)
 		}
 	}
-	rows, err := c.pg.Query(ctx, c.l.qualify(query), args...)
-	if err == nil {
-		_, err = pgx.ForEachRow(rows, dest, fn)
+	read := func(rows pgx.Rows) error {
+		_, err := pgx.ForEachRow(rows, dest, fn)
+		return err
 	}
-	return err
+	if c.needsBatch(query, args) {
+		return c.sendOne(ctx, query, args, read)
+	}
+	rows, err := c.pg.Query(ctx, c.l.qualify(query), args...)
+	if err != nil {
+		return err
+	}
+	return read(rows)
 }
 
 func (c conn) Serial() int64 { return sessionOf(c.pg).check.Serial() }

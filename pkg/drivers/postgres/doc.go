@@ -39,6 +39,5 @@
 // per record.
 //
 // Statements that join head and kept name the one row of each by its key. Otherwise the
-// planner expects large tables, since these have no statistics, and compiles the query
-// (jit), which takes half a second.
+// planner expects large tables, since these have no statistics.
 package postgres

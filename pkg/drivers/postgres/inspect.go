@@ -18,10 +18,9 @@ const (
 		WHERE seq >= $1 ORDER BY seq LIMIT $2`
 	// setIndexOnly makes the server read rows one by one in the order of the index, so
 	// that a damaged page costs only the rows on it, and stale statistics cannot make each
-	// page of a scan sort the rest of the log. Without an index the planner would
-	// find such a query so expensive that it compiles it; jit=off prevents this.
+	// page of a scan sort the rest of the log.
 	setIndexOnly = `SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-		set_config('enable_sort', 'off', true), set_config('jit', 'off', true)`
+		set_config('enable_sort', 'off', true)`
 
 	selectNewest = "SELECT coalesce(max(seq), 0) FROM keelson.log"
 )

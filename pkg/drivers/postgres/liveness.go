@@ -72,8 +72,7 @@ const resumeLogin = "SELECT set_config('role', 'none', true) WHERE NOT pg_has_ro
 // It also ends a listener whose socket is full, which would pin the server's queue of
 // notifications and block every DROP DATABASE. A live instance just listens again.
 //
-// The subquery is uncorrelated, so that its cost does not trigger JIT behind a pooler. The outer
-// CASE keeps it from running while no session is stalled.
+// The outer CASE keeps the subquery from running while no session is stalled.
 const endDeadSessions = `SELECT a.pid::bigint, pg_terminate_backend(a.pid) FROM pg_stat_activity a
 	WHERE CASE WHEN a.state = 'active' AND a.datname = current_database() AND (a.query LIKE '` + ownMark + `%%'
 		OR a.query LIKE 'copy "%[5]s"."log" ( "seq", "position", %%' OR a.query ~ '^\s*WITH (moved|claimed|reported) AS') AND CASE a.wait_event
@@ -126,7 +125,7 @@ func (l *Log) warnOfDeadSessions(ctx context.Context, c *pgx.Conn, query string)
 		})
 		return err
 	})
-	_ = c.SendBatch(ctx, &batch).Close() // the caller reports the refusal
+	_ = conn{c, l}.send(ctx, &batch) // the caller reports the refusal
 }
 
 func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
@@ -149,7 +148,7 @@ func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 			return err
 		})
 		batch.Queue(fmt.Sprintf(selectHiddenBlockers, schema, heartbeat.Limit().Milliseconds()/4)).Query(p.l.warnOfHiddenBlockers)
-		err := c.SendBatch(ctx, &batch).Close()
+		err := conn{c, p.l}.send(ctx, &batch)
 		if isCode(err, codeNoPrivilege) {
 			p.l.warnOfDeadSessions(ctx, c, query)
 		}

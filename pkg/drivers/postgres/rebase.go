@@ -12,8 +12,8 @@ import (
 
 const (
 	// queueForRebase waits in the same queue as turns. Planning rebaseBatch takes longer than running
-	// it, so the plan is kept; its estimates may then be high enough to trigger JIT.
-	queueForRebase = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), set_config('jit', 'off', true), ` + hearWarnings + `,
+	// it, so the plan is kept.
+	queueForRebase = `SELECT set_config('plan_cache_mode', 'force_generic_plan', true), ` + hearWarnings + `,
 			` + lockedAt + `
 		FROM pg_advisory_xact_lock($1), keelson.head h WHERE h.id = 1 FOR NO KEY UPDATE OF h`
 

@@ -42,7 +42,7 @@ var variables = []variable{
 	{"enable_bitmapscan", "off", []string{"on"}},
 	{"enable_indexscan", "on", nil},
 	{"enable_nestloop", "on", nil},
-	{"jit", "off", []string{"on"}}, // compiling takes longer than any of the statements
+	{"jit", "off", []string{"on"}}, // see jit.go
 }
 
 // watched are the other settings that readSettings reads.

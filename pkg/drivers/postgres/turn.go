@@ -76,7 +76,7 @@ func (p pipelined) Each(ctx context.Context, query string, args, dest []any, fn 
 		_, err := pgx.ForEachRow(rows, dest, fn)
 		return err
 	})
-	return p.pg.SendBatch(ctx, p.batch).Close()
+	return p.send(ctx, p.batch)
 }
 
 // AbortTurn may fail: the pool closes a connection that is in a transaction.
@@ -108,7 +108,7 @@ func (c conn) sendAndCommit(ctx context.Context, batch *pgx.Batch) error {
 		}
 		return nil
 	})
-	err := c.pg.SendBatch(ctx, batch).Close()
+	err := c.send(ctx, batch)
 	if err != nil && committed {
 		return errors.New(err.Error()) // it must not pass for proof that nothing was committed
 	}
