@@ -24,8 +24,9 @@
 //     with 1 if the row of the creation exists, and with 2 if it does not. So version 1
 //     always means a creation, and the same table always gives the same versions.
 //   - A lease is the number of seconds that a key lives after it was written. It becomes
-//     a lease with this number as its id and its TTL, which its keys share. They vanish
-//     at the latest this long after the import, as they would after a start of kine.
+//     a lease with this number as its id and its TTL, which up to 500 keys share. Further
+//     keys get further leases with that TTL. They vanish about this long after the import, as
+//     they would after a start of kine.
 //   - kube-apiserver's compact_rev_key is stored under another name, with its version in
 //     its value. It gets both back. kine's own row with that name is left out.
 package kine

@@ -1,6 +1,7 @@
 package kine
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -31,6 +32,9 @@ type Source struct {
 	// newest has, for each key, the revision of its newest version at or below the
 	// compact revision. Only this one of them counts.
 	newest map[string]int64
+
+	// moved has the lease of each row that does not get the one that its TTL names.
+	moved map[int64]int64
 
 	check   func() error   // called after reading: checks that the data has not changed since it was opened
 	release []func() error // in the order in which things were opened
@@ -99,7 +103,7 @@ func (s *Source) load(ctx context.Context) error {
 	}
 	s.state = snapshot.State{Revision: max(compacted.Int64, 1), Compacted: compacted.Int64, InUse: s.inUse}
 	s.newest = make(map[string]int64)
-	leases := make(map[string]int64) // lease of the newest version of each key
+	leased := make(map[string]leasedRow) // the newest version of each key, if it has a lease
 	var size sql.NullInt64
 	kine := false
 	r := row{}
@@ -121,9 +125,9 @@ func (s *Source) load(ctx context.Context) error {
 		}
 		s.state.Bytes += int64(len(r.name)) + size.Int64
 		if r.deleted || r.lease <= 0 {
-			delete(leases, string(r.name))
+			delete(leased, string(r.name))
 		} else {
-			leases[string(r.name)] = r.lease
+			leased[string(r.name)] = leasedRow{id: r.id, ttl: r.lease}
 		}
 		return nil
 	})
@@ -137,9 +141,7 @@ func (s *Source) load(ctx context.Context) error {
 		return errNeverRun
 	}
 	s.state.Records += int64(len(s.newest))
-	for _, id := range slices.Compact(slices.Sorted(maps.Values(leases))) {
-		s.state.Leases = append(s.state.Leases, snapshot.Lease{ID: id, TTL: min(id, snapshot.MaxTTL)})
-	}
+	s.state.Leases, s.moved = spread(slices.Collect(maps.Values(leased)))
 	return nil
 }
 
@@ -232,7 +234,7 @@ func (s *Source) Records(ctx context.Context, fn func(*eventlog.Record) error) e
 		if r.internal() || r.id <= s.state.Compacted && s.newest[string(r.name)] != r.id {
 			return nil
 		}
-		r.value = value
+		r.value, r.lease = value, cmp.Or(s.moved[r.id], r.lease)
 		record := h.next(&r)
 		if record == nil {
 			return nil
