@@ -21,6 +21,7 @@ type Progress struct {
 	SyncSeconds    float64 `json:"sync_seconds,omitempty"`    // the fastest of its last three syncs
 	PendingSeconds float64 `json:"pending_seconds,omitempty"` // the age of its oldest pending write
 	Blocked        string  `json:"blocked,omitempty"`         // why it cannot write
+	Relays         bool    `json:"relays,omitempty"`          // it is behind, so the leader answers its clients
 
 	Hears     []string  `json:"hears,omitempty"`      // IDs of the members that send it messages
 	SlowLinks []string  `json:"slow_links,omitempty"` // those of them that answer its probes late or never
@@ -90,6 +91,9 @@ func (r *Report) judgeProgress(n *Node) {
 	if id := n.Progress.SnapshotAfter; id != "" && r.Node(id) != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s makes its scheduled snapshot after %s, because nodes take turns.",
 			n.Label(), r.Node(id).Label()))
+	}
+	if n.Progress.Relays {
+		r.Notes = append(r.Notes, n.Label()+" relays its clients' requests to the leader until it has caught up.")
 	}
 	if h := n.Progress.Handover; h != nil && r.Time.Sub(h.At) < day {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s handed over lease expiry and backups %s ago, because it made no progress with %s.",

@@ -123,8 +123,12 @@ func isLearner(members raftlog.Members, id uint64, ready bool) (learner, sure bo
 
 // Reach implements server.Cluster. A node with a full disk does not wait for a write
 // that it cannot store: the leader has done the write, and linearizable reads fail on
-// this node.
+// this node. Neither does a node whose reads the leader answers.
 func (n *Node) Reach(ctx context.Context, revision int64) error {
+	return n.relay.Await(ctx, func(ctx context.Context) error { return n.reach(ctx, revision) })
+}
+
+func (n *Node) reach(ctx context.Context, revision int64) error {
 	for {
 		st, err := n.server.Serving(ctx)
 		if err != nil || n.behind() {

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/turn"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -114,7 +115,8 @@ type Node struct {
 	grpc      *grpc.Server
 	http      *http.Server
 
-	led *driver.Health // there is a leader, or was a moment ago
+	led   *driver.Health // there is a leader, or was a moment ago
+	relay *relay.Switch
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -212,6 +214,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.cancel = cancel
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
+	n.running.Go(func() { n.watchLag(ctx) })
 	n.running.Go(func() { n.findDamage(ctx) })
 	n.running.Go(func() { n.keepWitness(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })

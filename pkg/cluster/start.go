@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -57,7 +58,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
-		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(),
+		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
 		process: rand.Text(), routes: routes{hinted: make(chan struct{}, 1)},
 	}
 	n.waitsFor.Store(new(waitsForLeader))

@@ -26,7 +26,7 @@ func (n *Node) synced(took time.Duration) {
 func (n *Node) Vitals() health.Progress {
 	log := n.newest()
 	v := log.Vitals()
-	p := health.Progress{SyncSeconds: v.Disk.Least.Seconds(), PendingSeconds: v.Write.Age.Seconds()}
+	p := health.Progress{SyncSeconds: v.Disk.Least.Seconds(), PendingSeconds: v.Write.Age.Seconds(), Relays: n.relay.Relays()}
 	switch {
 	case log.Stalled():
 		p.Blocked = "its disk does not respond"

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -29,6 +30,7 @@ type (
 		Role() duty.Role
 		SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), err error)
 		Deadlines() deadlines.Begin
+		Relay() *relay.Switch
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)

@@ -86,6 +86,7 @@ func (s *Server) build() error {
 	}
 	if n, ok := s.backend.node.(hasPeers); ok {
 		cfg.LongerHistories = n.ShareHistory(s.backend.history)
+		cfg.Relay = n.Relay()
 	}
 	api, err := server.New(cfg)
 	if err != nil {

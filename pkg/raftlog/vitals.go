@@ -100,6 +100,7 @@ func (l *Log) Vitals() fitness.Vitals {
 	r := view.Reports[l.id]
 	v := fitness.Vitals{
 		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links, Lossy: view.Lossy, Successors: view.Successors(),
+		Flowing: view.Flowing(), LeaderCommitted: view.Reports[view.Leader].Committed,
 		ReceivedBytes: l.snapshots.received.Load(), SnapshotBytes: l.snapshots.expected.Load(),
 	}
 	if s, t := l.Status(), l.node.vitals.takeover.Load(); t != nil && s.Leads && s.Term == t.Term {

@@ -25,6 +25,8 @@ import (
 //	interceptUnary  counts it, and logs it if it was slow          changes, blocking
 //	reject          refuses it on a learner, or if the client      learner
 //	                requires a leader and there is none
+//	routeRead       lets the leader answer it instead, while       relayed
+//	                this node is behind (relay.go)
 //	withAuth        checks the caller's permissions, if            perms
 //	                authentication is on (authcheck.go)
 //	admit           refuses a large request if memory is short;    size, large
@@ -38,7 +40,7 @@ import (
 //	                memory once it is sent
 //
 // The leader takes the same steps with a forwarded request. Streams are counted, then
-// rejected or handled. Their permissions are checked for every message in either direction
+// rejected, relayed or handled. Their permissions are checked for every message in either direction
 // (authstream.go).
 
 // serve takes the steps from reject to the handler.
@@ -48,6 +50,14 @@ func (s *Server) serve(ctx context.Context, m *method, req any, handler grpc.Una
 	if err := s.reject(ctx, m, req); err != nil {
 		return nil, err
 	}
+	if s.mayRelay(ctx, m, req) {
+		return s.routeRead(ctx, m, req, func(ctx context.Context) (any, error) { return s.serveHere(ctx, m, req, handler) })
+	}
+	return s.serveHere(ctx, m, req, handler)
+}
+
+// serveHere takes the steps from withAuth to the handler.
+func (s *Server) serveHere(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
 	if m.perms.needs == nil || !s.authEnabled() {
 		resp, err := s.admit(ctx, m, req, s.routeToLeader(m, handler))
 		if !isOldRevision(err) || m.perms.needs == nil {
@@ -81,12 +91,14 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	err := s.reject(stream.Context(), r.row, nil)
 	if err == nil {
 		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error {
-			if r.row.perms.needs == nil {
-				return handler(srv, countingStream{led, r})
-			}
-			// It must wrap led, whose context is fixed before a request names the caller.
-			checked := &checkedStream{ServerStream: led, server: s, row: r.row}
-			return checked.explain(handler(srv, countingStream{checked, r}))
+			return s.routeStream(countingStream{led, r}, r.row, info, func(routed grpc.ServerStream) error {
+				if r.row.perms.needs == nil {
+					return handler(srv, routed)
+				}
+				// It must wrap routed, whose context is fixed before a request names the caller.
+				checked := &checkedStream{ServerStream: routed, server: s, row: r.row}
+				return checked.explain(handler(srv, checked))
+			})
 		})
 	}
 	r.done(err, time.Since(start))
@@ -99,6 +111,7 @@ type method struct {
 
 	perms        *permissions            // what callers need; every row must have it
 	learner      requests                // that a learner answers; it refuses all others
+	relayed      requests                // reads that the leader answers while this node is behind
 	size         func(req any) int       // roughly the memory that a request takes; nil: requests are always small
 	large        requests                // whose responses reserve memory if they are large; writes of one key never wait for it
 	leader       func() forward.Response // makes a response for the leader to fill; nil: every node answers requests itself
@@ -142,17 +155,18 @@ const (
 // methods is the table. Each method of each service has a row: Register panics if one
 // has none.
 var methods = named(map[string]*method{
-	pb.KV_Range_FullMethodName:       {perms: keyPerms(checkRange, rangePerms), learner: of((*pb.RangeRequest).GetSerializable), size: of(rangeBytes), large: always},
-	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms)},
+	pb.KV_Range_FullMethodName: {perms: keyPerms(checkRange, rangePerms), learner: of((*pb.RangeRequest).GetSerializable),
+		size: of(rangeBytes), large: always, relayed: always},
+	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms), relayed: always},
 	pb.KV_Put_FullMethodName: {perms: keyPerms(checkPut, putPerms), size: of(putBytes), leader: empty[pb.PutResponse],
 		framed: inFrames(forward.Put, (*kvServer).Put), changes: keys, takesSpace: true},
 	pb.KV_DeleteRange_FullMethodName: {perms: keyPerms(checkDelete, deletePerms), size: of(deleteBytes), large: of(isLargeDelete), leader: empty[pb.DeleteRangeResponse],
 		framed: inFrames(forward.DeleteRange, (*kvServer).DeleteRange), changes: keys},
 	pb.KV_Txn_FullMethodName: {perms: txnKeyPerms(), size: of(txnBytes), large: of(isLargeTxn), leader: empty[pb.TxnResponse], local: of(isReadOnly),
-		framed: inFrames(forward.Txn, (*kvServer).Txn), changes: keys, takesSpace: true},
+		framed: inFrames(forward.Txn, (*kvServer).Txn), changes: keys, takesSpace: true, relayed: of(isReadOnly)},
 	pb.KV_Compact_FullMethodName: {perms: rootRole, leader: empty[pb.CompactionResponse], noTimeout: of((*pb.CompactionRequest).GetPhysical), afterForward: awaitDeleted, changes: otherData},
 
-	pb.Watch_Watch_FullMethodName: {perms: perWatch},
+	pb.Watch_Watch_FullMethodName: {perms: perWatch, relayed: always},
 
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
 	historypb.Purge_Purge_FullMethodName:      {perms: validated(checkPurge, needs(purgePerms)), sideEffects: true},
@@ -166,12 +180,12 @@ var methods = named(map[string]*method{
 	pb.Lease_LeaseRevoke_FullMethodName:     {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse], changes: otherData},
 	pb.Lease_LeaseKeepAlive_FullMethodName:  {perms: needs(keepAlivePerms)}, // passes each renewal on: see forward.Renewals
 	pb.Lease_LeaseTimeToLive_FullMethodName: {perms: needs(timeToLivePerms), leader: empty[pb.LeaseTimeToLiveResponse]},
-	pb.Lease_LeaseLeases_FullMethodName:     {perms: needs(leasesPerms)},
+	pb.Lease_LeaseLeases_FullMethodName:     {perms: needs(leasesPerms), relayed: always},
 
 	pb.Cluster_MemberAdd_FullMethodName:     {perms: validated(checkMemberURLs, rootRole), leader: empty[pb.MemberAddResponse], sideEffects: true},
 	pb.Cluster_MemberRemove_FullMethodName:  {perms: rootRole, leader: empty[pb.MemberRemoveResponse], sideEffects: true},
 	pb.Cluster_MemberUpdate_FullMethodName:  {perms: rootRole, leader: empty[pb.MemberUpdateResponse], sideEffects: true},
-	pb.Cluster_MemberList_FullMethodName:    {perms: anyUser},
+	pb.Cluster_MemberList_FullMethodName:    {perms: anyUser, relayed: of((*pb.MemberListRequest).GetLinearizable)},
 	pb.Cluster_MemberPromote_FullMethodName: {perms: rootRole, leader: empty[pb.MemberPromoteResponse], sideEffects: true},
 
 	pb.Maintenance_Alarm_FullMethodName:      {perms: needs(alarmPerms), leader: empty[pb.AlarmResponse], changes: otherData, reads: of(listsAlarms)},

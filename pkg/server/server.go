@@ -57,6 +57,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
@@ -166,6 +167,9 @@ type Config struct {
 
 	// Cluster is the cluster to which this node belongs; nil means a single member.
 	Cluster Cluster
+
+	// Relay is for keelson's own use, and may be nil.
+	Relay *relay.Switch
 
 	// Term returns the consensus term for headers; nil means that there are no peers.
 	Term func() uint64
@@ -285,7 +289,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("server: %w", err)
 	}
 	s.node = forward.New(forward.Config{
-		Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, NodeID: cfg.MemberID, Fence: s.fenceStore,
+		Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, NodeID: cfg.MemberID, Fence: s.fenceAnswered,
 		Caller: encodeCaller, WithCaller: withCaller,
 		Timeout: cfg.RequestTimeout, Codec: newCodec(new(traffic)), Stopping: s.stopping, Logger: cfg.Logger,
 	})

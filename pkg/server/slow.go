@@ -100,6 +100,8 @@ func responseSize(resp any) (count int64, bytes int) {
 	switch r := resp.(type) {
 	case encodedMessage: // see encodeGet
 		return 1, mem.BufferSlice(r).Len()
+	case *relayedMessage: // its keys are not counted
+		return 0, mem.BufferSlice(r.encodedMessage).Len()
 	case *streamed:
 		return r.pairs, r.bytes
 	case *reservedResponse:

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
@@ -109,10 +110,27 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 			stream.NotifyProgress()
 		}
 		if end := streamEnded(ctx, received, stream.Done()); end != nil {
+			if errors.Is(context.Cause(ctx), relay.ErrRerouted) {
+				s.sendLastProgress(rpc, stream)
+			}
 			return end
 		}
 		if !ok {
 			<-stream.Wake()
+		}
+	}
+}
+
+// sendLastProgress tells the client how far its watchers have come. A watcher of a quiet key would
+// otherwise resume at its last event, which may be compacted.
+func (s *watchServer) sendLastProgress(rpc pb.Watch_WatchServer, stream *watch.Stream) {
+	if !stream.RequestProgress() {
+		return
+	}
+	for {
+		resp, ok := stream.Pop()
+		if !ok || s.send(rpc, resp) != nil || resp.WatchID == watch.NoWatch && !resp.Created {
+			return
 		}
 	}
 }
@@ -199,7 +217,9 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 	if s.opts.MayWatch != nil {
 		var err error
 		if user, allowed, err = s.opts.MayWatch(ctx, r); err != nil {
-			stream.Refuse(err.Error())
+			if ctx.Err() == nil { // else the stream is ending, and the client may create the watcher again
+				stream.Refuse(err.Error())
+			}
 			return
 		}
 	}

@@ -51,15 +51,19 @@ func TestHungLeaderBesideWitness(t *testing.T) {
 	p.hangLeader(leader, disks[indexOf(p.nodes, leader)])
 }
 
-func (c *cluster) hangLeader(sick *node, disk *faultdisk.Disk) {
-	t := c.t
-	faults.Retry(t, "moving the leadership", func(ctx context.Context) error {
-		status, err := sick.status(ctx)
+func (c *cluster) makeLeader(to *node) {
+	faults.Retry(c.t, "moving the leadership", func(ctx context.Context) error {
+		status, err := to.status(ctx)
 		if err == nil {
 			_, err = c.leader().client.MoveLeader(ctx, status.Header.MemberId)
 		}
 		return err
 	})
+}
+
+func (c *cluster) hangLeader(sick *node, disk *faultdisk.Disk) {
+	t := c.t
+	c.makeLeader(sick)
 	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
 	load.Flows("before the fault")
 	resume := disk.Hang()

@@ -156,6 +156,12 @@ func (v View) Successors() []uint64 {
 	return slices.DeleteFunc(v.others(v.Leader), func(id uint64) bool { return v.estimate(id) > 2*best+v.Election/20 })
 }
 
+// Flowing reports whether another node leads, answers this one promptly, and has no write that is held up.
+func (v View) Flowing() bool {
+	leader, known := v.Reports[v.Leader]
+	return known && v.Leader != v.Self && max(leader.Write.Age, v.Reports[v.Self].Links[v.Leader].Age) < v.Election/2
+}
+
 // Resigns reports whether this node must hand the leadership over by itself: its disk hangs, and
 // no follower sends reports, so none will take over.
 func (v View) Resigns() bool {

@@ -139,3 +139,23 @@ func TestOtherDecisions(t *testing.T) {
 		}
 	}
 }
+
+func TestFlowing(t *testing.T) {
+	pending := func(d time.Duration) fact { return report(1, func(r *Report) { r.Write.Age = d }) }
+	unanswered := report(2, func(r *Report) { r.Links[1] = latency.Reading{Age: time.Second} })
+	for name, c := range map[string]struct {
+		view View
+		want bool
+	}{
+		"this node's disk hangs":         {cluster(hung(2, time.Minute), pending(10*ms)), true},
+		"the leader waits for the disks": {cluster(pending(time.Second)), false},
+		"the leader's report is old":     {cluster(unanswered), false},
+		"the leader sends no reports":    {cluster(older(1)), false},
+		"there is no leader":             {cluster(leaderless), false},
+		"this node leads":                {cluster(leading), false},
+	} {
+		if got := c.view.Flowing(); got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -14,6 +14,9 @@ type Vitals struct {
 	Successors  []uint64                   // see View.Successors
 	Takeover    *Takeover                  // nil unless the node leads because of it
 
+	Flowing         bool   // see View.Flowing
+	LeaderCommitted uint64 // by the leader's last report
+
 	// Of the snapshot that the node is receiving; both are 0 if there is none.
 	ReceivedBytes, SnapshotBytes int64
 }

@@ -1,0 +1,225 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/pkg/auth"
+)
+
+// This file lets the leader answer the reads and watches of a node that has fallen behind. Package relay has the rule.
+// The leader checks the caller and makes the response, which passes through here without being decoded.
+
+const (
+	relayPause = 100 * time.Millisecond // before a read is sent to the leader again
+	relayGrace = 200 * time.Millisecond // for the leader's last progress notification on a watch stream
+)
+
+// errWatchMoves makes etcd's client resume its watchers. "No leader" would cancel them, and kube-apiserver would list again.
+var errWatchMoves = status.Error(codes.Unavailable, "keelson: another node takes over this watch stream: resume it")
+
+// mayRelay reports whether req follows the switch. A request from another node does not, so none travels in circles.
+func (s *Server) mayRelay(ctx context.Context, m *method, req any) bool {
+	return s.cfg.Relay != nil && m.relayed.has(req) && ctx.Value(peerKey{}) == nil
+}
+
+// routeRead answers a unary read here or through the leader.
+func (s *Server) routeRead(ctx context.Context, m *method, req any, here func(context.Context) (any, error)) (resp any, err error) {
+	err = s.repeatRead(ctx, func(ctx context.Context, route relay.Route) (again bool, err error) {
+		if route.Leader == nil {
+			resp, err = here(ctx)
+			return false, err
+		}
+		answer := new(relayedMessage)
+		resp = answer
+		return true, route.Leader.Invoke(s.onBehalf(ctx), m.name, req, answer, relayCodec)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// repeatRead calls read again if its route has changed, or if the leader was unavailable and read allows it.
+func (s *Server) repeatRead(ctx context.Context, read func(context.Context, relay.Route) (again bool, err error)) error {
+	for begun := time.Now(); ; {
+		var again bool
+		err := s.cfg.Relay.Try(ctx, func(ctx context.Context, route relay.Route) (err error) {
+			again, err = read(ctx, route)
+			return err
+		})
+		if errors.Is(err, relay.ErrRerouted) {
+			continue
+		}
+		if !again || status.Code(err) != codes.Unavailable || time.Since(begun) >= s.cfg.RequestTimeout {
+			return err
+		}
+		if !jobs.Sleep(ctx, relayPause) {
+			return toStatus(ctx, ctx.Err())
+		}
+	}
+}
+
+// routeStream serves a stream here or through the leader.
+func (s *Server) routeStream(stream grpc.ServerStream, m *method, info *grpc.StreamServerInfo, here func(grpc.ServerStream) error) error {
+	switch {
+	case !s.mayRelay(stream.Context(), m, nil):
+		return here(stream)
+	case info.IsClientStream:
+		return s.routeWatch(stream, here)
+	}
+	req := new(emptypb.Empty) // keeps all fields as unknown ones
+	if err := stream.RecvMsg(req); err != nil {
+		return err
+	}
+	return s.repeatRead(stream.Context(), func(ctx context.Context, route relay.Route) (bool, error) {
+		attempt := &readAttempt{contextStream: contextStream{stream, ctx}, req: req, keep: route.Keep}
+		if route.Leader == nil {
+			return false, here(attempt)
+		}
+		from, err := route.Leader.NewStream(s.onBehalf(ctx), &grpc.StreamDesc{ServerStreams: true}, m.name, relayCodec)
+		if err == nil {
+			_ = from.SendMsg(req) // if it fails, RecvMsg returns the reason
+			err = copyResponses(attempt, from)
+		}
+		return !attempt.kept, err
+	})
+}
+
+// readAttempt is one attempt at a read with several responses. After the first response it stays on its route.
+type readAttempt struct {
+	contextStream
+	req  *emptypb.Empty
+	keep func() bool
+	kept bool
+}
+
+// RecvMsg implements grpc.ServerStream. The handler calls it once.
+func (a *readAttempt) RecvMsg(req any) error {
+	if err := proto.Unmarshal(a.req.ProtoReflect().GetUnknown(), req.(proto.Message)); err != nil {
+		return status.Error(codes.Internal, err.Error()) // as gRPC does
+	}
+	return nil
+}
+
+// SendMsg implements grpc.ServerStream.
+func (a *readAttempt) SendMsg(resp any) error {
+	if a.kept || a.keep() {
+		a.kept = true
+		return a.ServerStream.SendMsg(resp)
+	}
+	if held, ok := resp.(*reservedResponse); ok {
+		held.reservation.release()
+	}
+	<-a.ctx.Done() // it is being canceled
+	return relay.ErrRerouted
+}
+
+// routeWatch serves a watch stream until its route changes.
+func (s *Server) routeWatch(stream grpc.ServerStream, here func(grpc.ServerStream) error) error {
+	err := s.cfg.Relay.Try(stream.Context(), func(ctx context.Context, route relay.Route) error {
+		if route.Leader == nil {
+			return here(contextStream{stream, ctx})
+		}
+		return s.relayWatch(ctx, stream, route.Leader)
+	})
+	if errors.Is(err, relay.ErrRerouted) {
+		return errWatchMoves
+	}
+	return err
+}
+
+// relayWatch connects stream to the leader until routed ends.
+func (s *Server) relayWatch(routed context.Context, stream grpc.ServerStream, leader *grpc.ClientConn) error {
+	ctx, stop := cancelOnClose(stream.Context(), s.stopping, rpctypes.ErrGRPCStopped)
+	defer stop()
+	defer context.AfterFunc(routed, func() { time.AfterFunc(relayGrace, stop) })()
+	to, err := leader.NewStream(s.onBehalf(ctx), &pb.Watch_ServiceDesc.Streams[0], pb.Watch_Watch_FullMethodName, relayCodec)
+	if err != nil {
+		return errWatchMoves
+	}
+	var sending sync.Mutex
+	send := func(req proto.Message) error {
+		sending.Lock()
+		defer sending.Unlock()
+		return to.SendMsg(req)
+	}
+	// As in watchServer.sendLastProgress.
+	progress := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+	defer context.AfterFunc(routed, func() { _ = send(progress) })()
+	go func() { // not waited for: RecvMsg returns only after gRPC has seen this handler return
+		for {
+			req := new(pb.WatchRequest)
+			if stream.RecvMsg(req) != nil || send(req) != nil {
+				return
+			}
+		}
+	}()
+	_ = copyResponses(stream, to) // whatever has ended it, the client can resume
+	if err := stream.Context().Err(); err != nil {
+		return streamError(stream.Context(), err)
+	}
+	return errWatchMoves
+}
+
+func copyResponses(to grpc.ServerStream, from grpc.ClientStream) error {
+	for {
+		resp := new(relayedMessage)
+		err := from.RecvMsg(resp)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := to.SendMsg(resp); err != nil {
+			return err
+		}
+	}
+}
+
+// onBehalf returns ctx for a call to the leader with the client's credentials. The leader checks a token itself,
+// because this node may not have applied the login.
+func (s *Server) onBehalf(ctx context.Context) context.Context {
+	if token, sent := tokenOf(ctx); sent {
+		return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
+	}
+	ctx, _ = auth.Ask(ctx, s.certificateCaller(ctx, s.data.Newest().Store.Auth().Revision()))
+	return s.node.Outgoing(ctx)
+}
+
+// relayCodec does not count the bytes, which are counted on their way to the client.
+var relayCodec = grpc.ForceCodecV2(newCodec(new(traffic)))
+
+// relayedMessage is a response of the leader, still encoded.
+type relayedMessage struct{ encodedMessage }
+
+// TakeBuffers implements bufferTaker.
+func (m *relayedMessage) TakeBuffers(data mem.BufferSlice) error {
+	data.Ref()
+	m.encodedMessage = encodedMessage(data)
+	return nil
+}
+
+// fenceAnswered is fenceStore after a write that the leader has answered.
+func (s *Server) fenceAnswered(ctx context.Context) error {
+	if s.cfg.Relay == nil {
+		return s.fenceStore(ctx)
+	}
+	return s.cfg.Relay.Await(ctx, s.fenceStore)
+}
