@@ -29,7 +29,7 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:15m
+BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
 
 .PHONY: all
 all: prepare ## measure the published tables, and write them into README.md; needs root (an hour)
@@ -152,8 +152,12 @@ cluster: ## compare three nodes with three nodes of etcd (3 minutes)
 BENCH_GRAY ?= -readme README.md
 
 .PHONY: gray
-gray: ## compare the pauses that one sick node causes, and three distant nodes; needs root, nft and strace (10 minutes)
+gray: ## compare the pauses that one sick node causes, failovers, and three distant nodes; needs root, nft and strace (13 minutes)
 	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY)
+
+.PHONY: failovers
+failovers: ## the part of gray that counts the writes which fail when the leader is lost (3 minutes)
+	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY) -rows crash,power-loss,freeze,stall,restart,move-leader
 
 .PHONY: witness
 witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)

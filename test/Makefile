@@ -15,7 +15,7 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controlplanes galera gray helm image k0s kine managed minio node packages patroni servers upstream
+JOBS := argocd browser controlplanes failovers galera gray helm image k0s kine managed minio node packages patroni servers upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -160,6 +160,9 @@ argocd: $(KEELSON_ARGOCD_BIN)
 
 $(KEELSON_CACHE)/argocd-%/bin:
 	$(call conda,$(KEELSON_CACHE)/argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
+
+failovers: $(KEELSON_HELM)
+	cd ../bench && KEELSON_HELM=$< $(GOTEST) -timeout 60m $(call marked,$@) ./kube
 
 browser: $(KEELSON_HELM)
 	cd apiserver && KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .

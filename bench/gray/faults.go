@@ -17,14 +17,29 @@ import (
 
 // trial is one fault on one system.
 type trial struct {
-	fault   systems.Fault
-	system  systems.System
-	server  *systems.Server
-	outcome outcome
-	err     error
+	fault  systems.Fault
+	system systems.System
+	server *systems.Server
+	cells  []string
+	err    error
 }
 
-func (b bench) playFaults(ctx context.Context, faults []systems.Fault) (failures error) {
+// table has a row for each trial.
+type table struct {
+	name, caption string
+	columns       []string
+	play          func(context.Context, systems.Fault, *systems.Server) (cells []string, _ error)
+}
+
+// faultTable shows the pauses and latencies under faults that last.
+func (b bench) faultTable() table {
+	return table{
+		name: "gray", caption: fmt.Sprintf("One window of %s", b.window), play: b.play,
+		columns: []string{"longest pause, s", "failed writes", "median before, ms", "median afterwards, ms", "ratio"},
+	}
+}
+
+func (b bench) playFaults(ctx context.Context, faults []systems.Fault, into table) (failures error) {
 	var trials []*trial
 	for _, f := range faults {
 		chosen, err := b.choose(f.Systems...)
@@ -38,30 +53,29 @@ func (b bench) playFaults(ctx context.Context, faults []systems.Fault) (failures
 	if len(trials) == 0 {
 		return nil
 	}
-	table := report.Caption("One window of %s", b.window) +
-		report.Header(2, "fault", "system", "longest pause, s", "failed writes", "median before, ms", "median afterwards, ms", "ratio")
-	fmt.Fprint(os.Stdout, table)
+	text := report.Caption("%s", into.caption) + report.Header(2, append([]string{"fault", "system"}, into.columns...)...)
+	fmt.Fprint(os.Stdout, "\n", text)
 	for group := range slices.Chunk(trials, b.parallel) {
-		b.playTogether(ctx, group)
+		b.playTogether(ctx, group, into)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		for _, t := range group {
-			cells := t.outcome.cells()
+			cells := t.cells
 			if t.err != nil {
-				cells = slices.Repeat([]string{"failed"}, len(cells))
+				cells = slices.Repeat([]string{"failed"}, len(into.columns))
 				failures = errors.Join(failures, fmt.Errorf("%s on %s: %w", t.fault.Name, t.system.Name, t.err))
 			}
 			row := report.Row(append([]string{"`" + t.fault.Name + "`: " + t.fault.Doc, "`" + t.system.Name + "`"}, cells...)...)
 			fmt.Fprint(os.Stdout, row)
-			table += row
+			text += row
 		}
 	}
-	return errors.Join(failures, report.ReplaceTable(b.readme, "gray", table))
+	return errors.Join(failures, report.ReplaceTable(b.readme, into.name, text))
 }
 
 // playTogether starts all systems first, so that no start disturbs a measurement.
-func (b bench) playTogether(ctx context.Context, trials []*trial) {
+func (b bench) playTogether(ctx context.Context, trials []*trial, into table) {
 	var all sync.WaitGroup
 	for _, t := range trials {
 		dir := filepath.Join(b.faultDir, t.fault.Name+"-"+t.system.Name)
@@ -73,23 +87,23 @@ func (b bench) playTogether(ctx context.Context, trials []*trial) {
 		if t.err == nil {
 			all.Go(func() {
 				defer t.server.Kill()
-				t.outcome, t.err = b.play(ctx, t.fault, t.server)
+				t.cells, t.err = into.play(ctx, t.fault, t.server)
 			})
 		}
 	}
 	all.Wait()
 }
 
-func (b bench) play(ctx context.Context, f systems.Fault, s *systems.Server) (outcome, error) {
+func (b bench) play(ctx context.Context, f systems.Fault, s *systems.Server) ([]string, error) {
 	stop, err := workload.Trickle(ctx, s, f)
 	if err != nil {
-		return outcome{}, err
+		return nil, err
 	}
 	systems.Sleep(ctx, b.duration)
 	began := time.Now()
 	err = f.Play(ctx, s, b.window)
 	ended := began.Add(f.Steps + b.window)
-	return judge(stop(), began, ended.Add(-b.window/2), ended), err
+	return judge(stop(), began, ended.Add(-b.window/2), ended).cells(), err
 }
 
 // outcome is what the clients of the healthy nodes have seen.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -32,5 +33,17 @@ func TestJudge(t *testing.T) {
 		if got := judge(nodes, at(2), at(5), at(8)); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
+	}
+}
+
+func TestFailoverCells(t *testing.T) {
+	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+	var writes []workload.Write
+	for second, mark := range "x11x111x111" {
+		writes = append(writes, workload.Write{Began: at(second), Ended: at(second), Failed: mark == 'x'})
+	}
+	got := failoverCells([][]workload.Write{writes}, []round{{at(2), at(5), true}, {at(8), at(10), false}})
+	if want := []string{"1 of 7", "1 of 2", "2.0", "1"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -1,5 +1,6 @@
 // Command gray measures gray failures: how one node that half works affects the healthy ones.
-// It also measures three healthy nodes with realistic links and disks. It needs root.
+// It also counts the requests that a failover fails, and measures three healthy nodes with realistic
+// links and disks. It needs root.
 package main
 
 import (
@@ -28,7 +29,7 @@ type settings struct {
 
 func main() {
 	var rows []string
-	for _, f := range systems.Faults() {
+	for _, f := range slices.Concat(systems.Faults(), systems.Failovers()) {
 		rows = append(rows, f.Name)
 	}
 	for _, c := range conditions {
@@ -39,7 +40,7 @@ func main() {
 	flag.StringVar(&s.systems, "systems", "*", "`names` of the systems, separated by commas; * matches any text")
 	flag.IntVar(&s.parallel, "parallel", 4, "how many faults are played side by side")
 	flag.DurationVar(&s.window, "window", 30*time.Second, "how long each fault lasts")
-	flag.IntVar(&s.rounds, "rounds", 5, "how often healthy nodes are measured")
+	flag.IntVar(&s.rounds, "rounds", 5, "how often healthy nodes are measured, and each failover is played")
 	flag.DurationVar(&s.duration, "duration", 5*time.Second, "how long each measurement of healthy nodes takes")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data of healthy nodes, on the disk to be measured")
 	flag.StringVar(&s.faultDir, "fault-dir", "/dev/shm", "`directory` for the data under faults; in memory, only injected delays count")
@@ -56,11 +57,15 @@ func main() {
 }
 
 func run(s settings) (err error) {
-	var faults []systems.Fault
+	var faults, failovers []systems.Fault
 	var healthy []condition
 	for name := range strings.SplitSeq(s.rows, ",") {
 		if i := slices.IndexFunc(conditions, func(c condition) bool { return c.name == name }); i >= 0 {
 			healthy = append(healthy, conditions[i])
+			continue
+		}
+		if i := slices.IndexFunc(systems.Failovers(), func(f systems.Fault) bool { return f.Name == name }); i >= 0 {
+			failovers = append(failovers, systems.Failovers()[i])
 			continue
 		}
 		f, err := systems.FindFault(name)
@@ -81,7 +86,8 @@ func run(s settings) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	b := bench{s, map[string]string{}}
-	failures := b.playFaults(ctx, faults) // a failed row does not stop the others
+	failures := b.playFaults(ctx, faults, b.faultTable()) // a failed row does not stop the others
+	failures = errors.Join(failures, b.playFaults(ctx, failovers, b.failoverTable()))
 	return errors.Join(failures, b.measureHealthy(ctx, healthy))
 }
 

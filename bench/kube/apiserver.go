@@ -193,14 +193,21 @@ func (a *apiServer) run(ctx context.Context, input, program string, args ...stri
 	if err != nil {
 		return err
 	}
+	_, err = a.output(ctx, input, path, args...)
+	return err
+}
+
+// output runs the program at path as a client of a, and returns what it has printed.
+func (a *apiServer) output(ctx context.Context, input, path string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), "HOME="+a.dir, "KUBECONFIG="+a.path("kubeconfig"))
 	cmd.Stdin = strings.NewReader(input)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", program, err, out[max(0, len(out)-2000):])
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", filepath.Base(path), err, out[max(0, len(out)-2000):])
 	}
-	return nil
+	return string(out), nil
 }
 
 // unlessDone returns the error of background work, unless the end of ctx has caused it.

@@ -34,33 +34,40 @@ func TestControllerKeepsLease(t *testing.T) {
 	}
 	for _, fault := range faults {
 		t.Run(fault.Name, func(t *testing.T) {
-			must := func(err error) {
-				t.Helper()
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
-			found, err := systems.Find([]string{"keelson-cluster"})
-			must(err)
-			server, err := fault.Start(t.Context(), found[0], harness.KeelsonBinary(t), harness.TempDir(t))
-			must(err)
-			t.Cleanup(server.Kill)
-			ctx, api := startOnHealthyNode(t, server)
-			must(api.awaitRenewal(ctx))
+			server := startCluster(t, fault)
+			ctx, api := startOnHealthyNode(t, server, true)
+			must(t, api.awaitRenewal(ctx))
 
-			must(fault.PlaceLeader(ctx, server)) // the start of Kubernetes may have caused an election
+			must(t, fault.PlaceLeader(ctx, server)) // the start of Kubernetes may have caused an election
 			stop, err := workload.Trickle(ctx, server, fault)
-			must(err)
+			must(t, err)
 			defer stop()
 			err = fault.Play(ctx, server, time.Minute)
-			must(errors.Join(context.Cause(ctx), err))
-			must(api.awaitRenewal(ctx))
+			must(t, errors.Join(context.Cause(ctx), err))
+			must(t, api.awaitRenewal(ctx))
 		})
 	}
 }
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startCluster starts three nodes on which fault can be played.
+func startCluster(t *testing.T, fault systems.Fault) *systems.Server {
+	found, err := systems.Find([]string{"keelson-cluster"})
+	must(t, err)
+	server, err := fault.Start(t.Context(), found[0], harness.KeelsonBinary(t), harness.TempDir(t))
+	must(t, err)
+	t.Cleanup(server.Kill)
+	return server
+}
+
 // startOnHealthyNode returns a context that ends when a program of Kubernetes exits.
-func startOnHealthyNode(t *testing.T, server *systems.Server) (context.Context, *apiServer) {
+func startOnHealthyNode(t *testing.T, server *systems.Server, controllers bool) (context.Context, *apiServer) {
 	release, err := harness.Kube()
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +92,9 @@ func startOnHealthyNode(t *testing.T, server *systems.Server) (context.Context, 
 	if err := a.connect(starting); err != nil {
 		t.Fatal(errors.Join(context.Cause(ctx), err))
 	}
-	start("kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0", "--flex-volume-plugin-dir="+a.path("plugins"))
+	if controllers {
+		start("kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0", "--flex-volume-plugin-dir="+a.path("plugins"))
+	}
 	return ctx, a
 }
 

@@ -107,11 +107,14 @@ func (f Fault) Start(ctx context.Context, system System, program, dir string) (*
 }
 
 // PlaceLeader moves the leadership of a cluster to the node that the fault needs.
-func (f Fault) PlaceLeader(ctx context.Context, s *Server) (err error) {
-	leader := Sick
+func (f Fault) PlaceLeader(ctx context.Context, s *Server) error {
 	if f.follower {
-		leader = s.Nodes - 1
+		return s.placeLeader(ctx, s.Nodes-1)
 	}
+	return s.placeLeader(ctx, Sick)
+}
+
+func (s *Server) placeLeader(ctx context.Context, leader int) (err error) {
 	for attempt := range 100 {
 		if err = s.moveLeader(ctx, attempt%s.Nodes, leader); err == nil {
 			break
