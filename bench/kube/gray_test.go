@@ -93,7 +93,8 @@ func startOnHealthyNode(t *testing.T, server *systems.Server, controllers bool) 
 		t.Fatal(errors.Join(context.Cause(ctx), err))
 	}
 	if controllers {
-		start("kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0", "--flex-volume-plugin-dir="+a.path("plugins"))
+		start("kube-controller-manager", "--kubeconfig="+a.path("kubeconfig"), "--secure-port=0",
+			"--flex-volume-plugin-dir="+a.path("plugins"))
 	}
 	return ctx, a
 }

@@ -27,7 +27,8 @@ func (n *Node) Metrics() []prometheus.Collector {
 			Namespace: "keelson", Name: "disk_stalled", Help: "1 if a write to this cluster node's Raft log or database hangs.",
 		}, func() float64 { return truth(n.newest().Stalled()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "keelson", Name: "relaying", Help: "1 while the leader answers this cluster node's clients, because the node is behind.",
+			Namespace: "keelson", Name: "relaying",
+			Help: "1 while the leader answers this cluster node's clients, because the node is behind.",
 		}, func() float64 { return truth(n.relay.Relays()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "etcd_server_heartbeat_send_failures_total",
