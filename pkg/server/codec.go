@@ -43,7 +43,11 @@ func (c codec) Marshal(v any) (data mem.BufferSlice, err error) {
 	size := sizeOf(v)
 	resp, _ := v.(*pb.RangeResponse)
 	chunk, _ := v.(*pb.RangeStreamResponse)
+	relayed, _ := v.(*relayedMessage)
 	switch hasPairs := isHeld && held.pairs.Len() > 0; {
+	case relayed != nil:
+		data = relayed.GiveBuffers()
+		size = data.Len()
 	case hasPairs && resp != nil:
 		data, size = encodePairs(resp, &held.pairs)
 	case hasPairs && chunk != nil:

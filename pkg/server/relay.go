@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // This file lets the leader answer the reads and watches of a node that has fallen behind. Package relay has the rule.
@@ -28,6 +29,8 @@ import (
 const (
 	relayPause = 100 * time.Millisecond // before a read is sent to the leader again
 	relayGrace = 200 * time.Millisecond // for the leader's last progress notification on a watch stream
+
+	maxRelayedLists = 16
 )
 
 // errWatchMoves makes etcd's client resume its watchers. "No leader" would cancel them, and kube-apiserver would list again.
@@ -45,14 +48,32 @@ func (s *Server) routeRead(ctx context.Context, m *method, req any, here func(co
 			resp, err = here(ctx)
 			return false, err
 		}
-		answer := new(relayedMessage)
-		resp = answer
-		return true, route.Leader.Invoke(s.onBehalf(ctx), m.name, req, answer, relayCodec)
+		resp, err = s.relayRead(ctx, route.Leader, m, req)
+		return true, err
 	})
 	if err != nil {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// relayRead asks the leader. The size of a response is known only when it has arrived, so it joins the response
+// budget then, and only a few lists may be on their way.
+func (s *Server) relayRead(ctx context.Context, leader *grpc.ClientConn, m *method, req any) (any, error) {
+	if r, isRange := req.(*pb.RangeRequest); m.large.has(req) && (!isRange || isLargeRange(r)) {
+		if err := s.relayedLists.Take(ctx, "", 1); err != nil {
+			return nil, toStatus(ctx, err)
+		}
+		defer s.relayedLists.Free("", 1)
+	}
+	return withReservation(ctx, m, req, func(ctx context.Context, req any) (any, error) {
+		resp := new(relayedMessage)
+		if err := leader.Invoke(s.onBehalf(ctx), m.name, req, resp, relayCodec); err != nil {
+			return nil, err
+		}
+		sendUncompressed(ctx)
+		return resp, toStatus(ctx, s.cfg.Responses.Admit(ctx, store.Need{Bytes: int64(resp.GiveBuffers().Len())}))
+	})
 }
 
 // repeatRead calls read again if its route has changed, or if the leader was unavailable and read allows it.

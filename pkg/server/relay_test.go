@@ -110,6 +110,28 @@ func TestWaitingReadIsRelayed(t *testing.T) {
 	}
 }
 
+// TestRelayedListTakesMemory: it counts for the response budget until it is sent.
+func TestRelayedListTakesMemory(t *testing.T) {
+	r := startRelaying(t, false)
+	ctx := testaid.Context(t)
+	const size = 1 << 20
+	succeeds(t)(r.leader.kv.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: make([]byte, size)}))
+	list, held := &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}, &r.server.cfg.Responses.held
+	unsent, err := r.server.relayRead(ctx, r.leader.conn, methods[pb.KV_Range_FullMethodName], list)
+	if err != nil || held.Load() < size {
+		t.Fatalf("%d bytes are held: %v", held.Load(), err)
+	}
+	unsent.(*reservedResponse).reservation.release()
+
+	r.relayTo(r.leader)
+	for range 2 * maxRelayedLists {
+		if resp, err := r.kv.Range(ctx, list); len(resp.GetKvs()) != 1 || len(resp.Kvs[0].Value) != size {
+			t.Fatalf("got %d keys: %v", len(resp.GetKvs()), err)
+		}
+	}
+	testaid.Eventually(t, "the memory is free", func() bool { return held.Load() == 0 })
+}
+
 // TestPeersAreNotRelayed: two nodes that each take the other for the leader must not pass a read back and forth.
 func TestPeersAreNotRelayed(t *testing.T) {
 	r := startRelaying(t, true)

@@ -248,6 +248,7 @@ type Server struct {
 	traffic           traffic
 	reads             readMetrics
 	largeRequests     *share.Room // of Config.LargeBytes
+	relayedLists      *share.Room // of maxRelayedLists
 	node              *forward.Node
 	authn             *authenticator
 	refusalLog        logLimiter             // of refused requests
@@ -282,6 +283,7 @@ func New(cfg Config) (*Server, error) {
 		defrags:       newDefrags(),
 		healthLog:     map[string]*logLimiter{"health": {}, "livez": {}, "readyz": {}},
 		largeRequests: share.NewRoom(cfg.LargeBytes),
+		relayedLists:  share.NewRoom(maxRelayedLists),
 		stopping:      make(chan struct{}),
 	}
 	var err error
