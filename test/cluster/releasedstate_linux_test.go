@@ -84,13 +84,11 @@ func TestReleasedNodeRecords(t *testing.T) {
 // TestReleasedLedger: this release purges a value, and then loses the purge's key. The checkout restores a snapshot
 // with that value, and has only the ledger beside the data, or beside the backups, to go by.
 func TestReleasedLedger(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	t.Run("backups", func(t *testing.T) { testReleasedLedger(t, "sqlite", true) })
 	for name, datastore := range datastores {
 		t.Run(name, func(t *testing.T) {
-			if name != "SQLite" {
-				tier.Full(t)
-			}
 			t.Parallel()
 			testReleasedLedger(t, datastore(t), false)
 		})
