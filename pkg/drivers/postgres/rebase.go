@@ -75,7 +75,7 @@ func rebaseArgs(a *sqllog.Append) []any {
 func (c conn) appendRebased(ctx context.Context, a *sqllog.Append) (total *int64, err error) {
 	var batch pgx.Batch
 	batch.Queue(beginTurn)
-	batch.Queue(c.l.qualify(queueForRebase), turnLock(c.l.set.schema)).Query(scanIfAny(nil, nil, nil, &a.Hold.Locked))
+	batch.Queue(c.l.qualify(queueForRebase), turnLock(c.l.set.schema)).Query(scanIfAny(nil, nil, &a.Hold.Locked))
 	batch.Queue(c.l.qualify(rebaseBatch), rebaseArgs(a)...).Query(func(rows pgx.Rows) error {
 		var seq *int64
 		var row eventlog.Row
