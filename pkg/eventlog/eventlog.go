@@ -182,6 +182,9 @@ type Batch struct {
 	Base Position
 	// Records is never empty. Its seqs have no gaps, and continue those of Base.
 	Records []Record
+	// Receipts is for keelson's own use: it names the forwarded writes in the batch. It is not part of the batch's
+	// encoding, and every log except a cluster's ignores it.
+	Receipts []byte
 }
 
 // Position returns the position the batch has once it is appended.

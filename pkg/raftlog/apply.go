@@ -103,6 +103,7 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 	first := e.GetTerm() != l.applied.term // of its leader: it is empty
 	l.applied.term = e.GetTerm()
 	l.proposals.lost(e.GetTerm())
+	l.tickets.Applied(e.GetIndex(), e.GetTerm())
 	l.members.changes.dropped(e, first)
 	l.applied.index.advance(e.GetIndex())
 	l.noteKept(e)
@@ -112,7 +113,7 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 // noteKept gives back the memory of entries when enough newer ones are there.
 func (l *Log) noteKept(e *raftpb.Entry) {
 	k := &l.applied.kept
-	if k.bytes += uint64(len(e.Data)) + entrySize; k.bytes < keptStep {
+	if k.bytes += entryBytes(e) + entrySize; k.bytes < keptStep {
 		return
 	}
 	k.bytes = 0
@@ -146,6 +147,10 @@ func (l *Log) applyBatch(e *raftpb.Entry) error {
 		return err
 	}
 	l.proposals.settle(id, stale)
+	if stale == nil {
+		receipts, listed := receiptsOf(e)
+		l.tickets.Deliver(e.GetTerm(), receipts, listed)
+	}
 	return nil
 }
 
@@ -158,7 +163,7 @@ func (l *Log) markAt(e *raftpb.Entry) mark {
 func (l *Log) noteMark(e *raftpb.Entry) error {
 	m := &l.applied.marks
 	m.entries++
-	m.bytes += uint64(len(e.Data))
+	m.bytes += entryBytes(e)
 	if m.entries >= m.every || m.bytes >= markBytes {
 		m.due = append(m.due, l.markAt(e))
 		m.entries, m.bytes = 0, 0

@@ -42,6 +42,7 @@ func (n *node) hurry(gone uint64) {
 // tickOnce is called by the loop once in a heartbeat interval.
 func (n *node) tickOnce() {
 	n.sayFarewell()
+	n.onTick()
 	n.watchProgress()
 	if n.keepLeader() {
 		return

@@ -25,6 +25,8 @@
 // A node whose disk is full lags behind until there is space (full.go). A slow follower
 // syncs its whole backlog at once (backlog.go), and a slow leader is replaced (challenge.go).
 //
+// An entry also names the forwarded writes in its batch, so that none is applied twice (tickets.go).
+//
 // Only the leader appends. A reader on any node asks the leader which index
 // is committed (ReadIndex, §6.4 of the Raft dissertation; the leader confirms
 // with a majority that it still is one) and waits until it is applied here.
@@ -39,5 +41,6 @@
 //
 // After a change, also set KEELSON_SEEDS=1000 to try more seeds. If a seed finds a bug, add
 // the seed to simRegressions. Later changes may alter that run, so also add a transcript or
-// a unit test. TestLivenessSimulation also demands progress while faults persist.
+// a unit test. TestLivenessSimulation also demands progress while faults persist, and
+// TestForwardingSimulation that each forwarded write is applied exactly once.
 package raftlog

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -19,6 +20,7 @@ type ending struct {
 	ended   chan struct{}      // closed after failed is set, or by Close
 	cancel  context.CancelFunc // ends the goroutines that Load has started; nil before
 	stopped sync.WaitGroup     // these
+	tickets *ticket.Book       // of this node's forwarded writes, which ends with the log
 }
 
 // check returns why nothing more can be asked of the log, or nil.
@@ -47,6 +49,7 @@ func (l *Log) stop(err error) {
 func (e *ending) end() {
 	e.once.Do(func() {
 		close(e.ended)
+		e.tickets.End()
 		if e.cancel != nil {
 			e.cancel()
 		}

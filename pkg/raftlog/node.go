@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -59,6 +60,9 @@ type node struct {
 	receiving func() bool                                  // does not block; the node receives a snapshot
 	applied   func() uint64                                // does not block; the newest applied entry
 	onSync    func(time.Duration)                          // Options.OnSync
+
+	onTick       func()                               // by the loop
+	onWithdrawal func(*raftpb.Message, ticket.Ticket) // does not block
 
 	witness witnessing // witness.go
 	vitals  vitals     // vitals.go
@@ -324,6 +328,10 @@ func (n *node) step(m *raftpb.Message) error {
 	}
 	if raft.IsLocalMsgTarget(m.GetFrom()) || n.isWitness(m.GetFrom()) || raft.IsLocalMsg(m.GetType()) || m.GetTo() != n.status.Load().ID {
 		return fmt.Errorf("a peer sent a %v from %x to %x, which only this node may send", m.GetType(), m.GetFrom(), m.GetTo())
+	}
+	if t, ok := withdrawalOf(m); ok {
+		n.onWithdrawal(m, t)
+		return nil
 	}
 	switch m.GetType() {
 	case raftpb.MsgReadIndex:

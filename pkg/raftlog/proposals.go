@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -14,18 +15,20 @@ var errLost = fmt.Errorf("%w: the leader changed, and the batch was not committe
 
 // proposal is a batch on its way through raft.
 type proposal struct {
-	batch   *eventlog.Batch // nil once its author does not wait any more
-	id      eventlog.BatchID
-	term    uint64        // of the leader that proposed it
-	outcome error         // set before done is closed
-	done    chan struct{} // closed when the outcome is final
-	applied bool          // apply has begun with it
+	batch    *eventlog.Batch // nil once its author does not wait any more
+	id       eventlog.BatchID
+	receipts []byte
+	term     uint64        // of the leader that proposed it
+	outcome  error         // set before done is closed
+	done     chan struct{} // closed when the outcome is final
+	applied  bool          // apply has begun with it
 }
 
 // proposals are those whose outcome is not known yet.
 type proposals struct {
 	one      chan struct{}                   // holds the token of the one Append
 	onAppend func(commit func() error) error // for tests; nil otherwise
+	gate     ticket.Gate                     // belongs to the loop
 
 	mu   sync.Mutex
 	open map[eventlog.BatchID]*proposal // mu
@@ -33,7 +36,7 @@ type proposals struct {
 
 // add notes batch as proposed in term.
 func (ps *proposals) add(batch *eventlog.Batch, term uint64) *proposal {
-	p := &proposal{batch: batch, id: batch.ID, term: term, done: make(chan struct{})}
+	p := &proposal{batch: batch, id: batch.ID, receipts: batch.Receipts, term: term, done: make(chan struct{})}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if ps.open == nil {
@@ -41,6 +44,20 @@ func (ps *proposals) add(batch *eventlog.Batch, term uint64) *proposal {
 	}
 	ps.open[p.id] = p
 	return p
+}
+
+// withdraw makes the tickets up to t expire, and reports whether all batches with their receipts are committed. It
+// belongs to the loop.
+func (ps *proposals) withdraw(t ticket.Ticket) bool {
+	ps.gate.Withdraw(t)
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	for _, p := range ps.open {
+		if ps.gate.Admit(p.term, p.receipts) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // begin returns this node's own batch id, to be applied without decoding it

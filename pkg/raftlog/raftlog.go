@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -273,11 +274,13 @@ func newLog(local *sqlite.Log, d *disk, opt Options) (*Log, error) {
 		},
 		members: membership{onChange: opt.OnMembers, changes: changes{one: newToken()}},
 	}
+	l.tickets = ticket.NewBook(l.referencedValues)
 	l.origin.load(d)
 	l.reads.init(opt, l.askAgain)
 	l.members.now.Store(&d.members)
 	l.members.onChange(d.members)
 	n.apply, n.onRead, n.writing = l.applyEntries, l.confirmRead, l.behind.Writing
+	n.onTick, n.onWithdrawal = l.askWithdrawal, l.stepWithdrawal
 	d.relieve = l.relieve
 	n.receiving = func() bool { return l.snapshots.expected.Load() > 0 }
 	n.applied = func() uint64 {
@@ -408,7 +411,7 @@ func (l *Log) commit(ctx context.Context, batch *eventlog.Batch) error {
 
 // propose hands batch to raft, or says why nothing of it will ever be there.
 func (l *Log) propose(batch *eventlog.Batch) (*proposal, error) {
-	data := eventlog.AppendBatch(nil, batch)
+	entry := entryOf(batch)
 	type answer struct {
 		p   *proposal
 		err error
@@ -425,8 +428,12 @@ func (l *Log) propose(batch *eventlog.Batch) (*proposal, error) {
 			answers <- answer{err: ErrNotLeader}
 			return
 		}
+		if err := l.proposals.gate.Admit(s.GetTerm(), batch.Receipts); err != nil {
+			answers <- answer{err: fmt.Errorf("%w: %w", eventlog.ErrRejected, err)}
+			return
+		}
 		p := l.proposals.add(batch, s.GetTerm())
-		if err := raw.Propose(data); err != nil {
+		if err := raw.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &s.ID, Entries: []*raftpb.Entry{entry}}); err != nil {
 			l.proposals.settle(p.id, err)
 			answers <- answer{err: fmt.Errorf("%w: %w", ErrNotLeader, err)}
 			return
@@ -510,6 +517,9 @@ func (l *Log) Compact(ctx context.Context, seqs []int64) error {
 		return err
 	}
 	if err := l.flush(ctx); err != nil { // else it does not know yet what may be deleted
+		return err
+	}
+	if err := l.awaitReaders(ctx); err != nil {
 		return err
 	}
 	return l.local.Compact(ctx, seqs)

@@ -31,6 +31,7 @@ import (
 //	simulation_witness_test.go   a witness, its faults and its invariants
 //	simulation_rules_test.go     a scenario for each rule of the witness
 //	simulation_liveness_test.go  permanent faults outside a healthy majority
+//	simulation_forwarding_test.go  writes that followers forward, applied exactly once
 //
 // The nodes' goroutines are not started: events do their work, one step at a time. A call
 // that blocks, such as Append, gets a goroutine, and the simulation continues only once

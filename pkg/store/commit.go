@@ -377,7 +377,7 @@ func (s *Store) checkFence(ctx context.Context, ev *evaluation, g *group) error 
 }
 
 func (ev *evaluation) batch() *eventlog.Batch {
-	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: ev.base, Records: ev.records}
+	return &eventlog.Batch{ID: eventlog.NewBatchID(), Base: ev.base, Records: ev.records, Receipts: ev.receipts}
 }
 
 // publish makes the state of an appended batch visible, and tells the listener.

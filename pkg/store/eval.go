@@ -21,6 +21,7 @@ type evaluation struct {
 	state      state
 	base       eventlog.Position
 	records    []eventlog.Record
+	receipts   []byte // of forwarded requests
 	events     []*mvccpb.Event
 	fills      []fill // values that responses of this batch wait for
 	prevs      []fill // previous values that events of this batch wait for

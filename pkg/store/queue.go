@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/latency"
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/tracing"
@@ -235,6 +236,9 @@ func (s *Store) acquire(ctx context.Context, user string, weight int64) error {
 // make the request. If ctx ends first, eval may still run, so the result is read only
 // after submit has returned nil.
 func submitFor[R any](ctx context.Context, s *Store, cost int64, eval func(*evaluation) (R, error)) (R, error) {
+	if t, ok := ticket.From(ctx); ok {
+		eval = withReceipt(t, eval)
+	}
 	var result R
 	err := s.submit(ctx, cost, func(ev *evaluation) (err error) {
 		if err := ev.check(ctx); err != nil {
