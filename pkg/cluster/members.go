@@ -99,8 +99,11 @@ func (n *Node) Leader() (server.Leader, <-chan struct{}) {
 	if m := n.server.Now(); m.Phase != driver.Serving { // what the leader does would not be seen here
 		return server.Leader{}, m.Next
 	}
-	status, changed := n.newest().Leadership()
-	return server.Leader{ID: status.Leader, Here: status.Leads, Conn: n.peers.Conn(status.Leader), Seen: status.Leaders}, changed
+	log := n.newest()
+	status, changed := log.Leadership()
+	return server.Leader{
+		ID: status.Leader, Here: status.Leads, Conn: n.peers.Conn(status.Leader), Seen: status.Leaders, Term: status.Term, Tickets: log.Tickets(),
+	}, changed
 }
 
 // Progress implements server.Cluster.

@@ -10,8 +10,9 @@
 // one stream for each client (renew.go). The caller decides which requests go to the
 // leader, and which of these ways they take.
 //
-// Invariant: only renewals are sent twice. If a stream ends before the answer has
-// arrived, the client is told that the outcome is unknown.
+// Invariant: a write is sent again only if the leader or the Raft log has said that it was
+// not applied. If the answer is lost, package ticket asks the log. If the log cannot tell,
+// as with a leader of an older release, the client is told that the outcome is unknown.
 package forward
 
 import (
@@ -32,6 +33,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
 
@@ -41,6 +43,10 @@ type Leader struct {
 	Here bool             // it is this node
 	Conn *grpc.ClientConn // to the leader; nil if there is none
 	Seen uint64           // how many leaders this node has seen
+
+	// These are for keelson's own use. Without Tickets, the outcome of an unanswered write is unknown.
+	Term    uint64
+	Tickets *ticket.Book
 }
 
 // Cluster is the part of the cluster that this package needs.
@@ -68,7 +74,7 @@ type Config struct {
 	Caller     func(ctx context.Context) []byte
 	WithCaller func(ctx context.Context, caller []byte) (context.Context, error)
 
-	// Timeout is the longest time that a request may take.
+	// Timeout is the longest time that a request may take, unless it has its own Limit.
 	Timeout time.Duration
 
 	// Codec encodes large responses without copying their values.
@@ -143,7 +149,7 @@ const retryInterval = 100 * time.Millisecond
 // changing, AtLeader waits and tries again. So try may return ErrGRPCNoLeader only if
 // nothing was done.
 func (n *Node) AtLeader(ctx context.Context, try func(Leader) (any, error)) (any, error) {
-	begun, waiting := time.Now(), false
+	var waiting time.Time // since when; a leader may have had the request for long before it was replaced
 	for {
 		leader, changed := n.cfg.Cluster.Leader()
 		resp, err := any(nil), rpctypes.ErrGRPCNoLeader
@@ -153,11 +159,11 @@ func (n *Node) AtLeader(ctx context.Context, try func(Leader) (any, error)) (any
 		if !errors.Is(err, rpctypes.ErrGRPCNoLeader) || IsForwarded(ctx) {
 			return resp, err
 		}
-		if !waiting {
-			waiting = true
+		if waiting.IsZero() {
+			waiting = time.Now()
 			trace.SpanFromContext(ctx).AddEvent("waiting for a leader")
 		}
-		left := n.cfg.Timeout - time.Since(begun)
+		left := n.cfg.Timeout - time.Since(waiting)
 		if left <= 0 {
 			return nil, err
 		}
@@ -180,6 +186,13 @@ type Request struct {
 	Kind     Kind     // 0: a gRPC call of its own
 	Patient  bool     // the request may take as long as its client likes; only for a call of its own
 	Fence    bool     // wait with Config.Fence, since the change may not move the revision; only for a call of its own
+
+	// Limit replaces Config.Timeout while there is a leader, unless it is 0.
+	Limit time.Duration
+
+	// These say what happens if the answer is lost. With neither, the outcome is unknown.
+	Once     bool // the request is a write that gets a ticket; the leader must have registered its service with Ticketed
+	ReadOnly bool // the request changes nothing, and is sent again
 }
 
 // Response is a response of etcd's API.
@@ -202,17 +215,14 @@ func (n *Node) Send(ctx context.Context, leader Leader, r *Request) error {
 	if l == nil {
 		return rpctypes.ErrGRPCStopped
 	}
-	var err error
-	if r.Kind != 0 {
-		err = l.call(ctx, r.Kind, r.Message, r.Response)
-	} else {
-		err = n.sendUnary(ctx, l, r)
-	}
+	err := n.exchange(ctx, l, leader, r)
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
+	case r.ReadOnly && isUndecided(err):
+		return rpctypes.ErrGRPCNoLeader
 	case isLeaderError(err):
 		return err
 	default:
@@ -220,33 +230,75 @@ func (n *Node) Send(ctx context.Context, leader Leader, r *Request) error {
 	}
 }
 
-// sendUnary sends a request as a separate gRPC call.
-func (n *Node) sendUnary(ctx context.Context, l *link, r *Request) error {
-	calling := ctx
-	if !r.Patient {
-		var cancel context.CancelFunc
-		calling, cancel = context.WithTimeout(ctx, n.cfg.Timeout)
-		defer cancel()
+// exchange gets the response to r from the leader or else from the log, and waits until this node shows the result.
+func (n *Node) exchange(ctx context.Context, l *link, leader Leader, r *Request) error {
+	var claim *ticket.Claim
+	var t ticket.Ticket
+	if r.Once && leader.Tickets != nil {
+		claim = leader.Tickets.Issue(leader.Term)
+		defer claim.Close()
+		t = claim.Ticket
 	}
-	if err := l.invoke(calling, r.Method, r.Message, r.Response); err != nil {
+	limit := n.limitOf(r)
+	var err error
+	if r.Kind != 0 {
+		// The link enforces the limit and waits for the result, with one timer and one wait for all calls.
+		if err = l.call(ctx, r, t, limit); !errors.Is(err, errUnanswered) {
+			return err
+		}
+	}
+	ctx, cancel := n.withLimit(ctx, limit)
+	defer cancel()
+	if r.Kind == 0 {
+		err = l.invoke(ctx, r, t)
+	}
+	if errors.Is(err, errUnanswered) {
+		err = askLog(ctx, claim, r.Response)
+	}
+	if err != nil {
 		return err
 	}
+	return n.awaitResult(ctx, r)
+}
+
+// askLog returns what the leader would have answered, once this node's log shows it.
+func askLog(ctx context.Context, claim *ticket.Claim, resp Response) error {
+	trace.SpanFromContext(ctx).AddEvent("waiting for the log to show the outcome")
+	switch err := claim.Await(ctx, resp); {
+	case err == nil:
+		return nil
+	case errors.Is(err, ticket.ErrLost):
+		return rpctypes.ErrGRPCNoLeader
+	default:
+		return errLeaderFailed
+	}
+}
+
+// awaitResult waits until this node shows the result of r, which is done.
+func (n *Node) awaitResult(ctx context.Context, r *Request) error {
 	h := r.Response.GetHeader()
 	if h == nil {
 		return nil
 	}
-	bounded, cancel := context.WithTimeout(ctx, n.cfg.Timeout)
-	defer cancel()
 	var err error
 	if r.Fence {
-		err = n.cfg.Fence(bounded)
+		err = n.cfg.Fence(ctx)
 	} else {
-		err = n.cfg.Cluster.Reach(bounded, h.Revision)
+		err = n.cfg.Cluster.Reach(ctx, h.Revision)
 	}
 	if err != nil {
 		return rpctypes.ErrGRPCTimeout // it is done: another error could make the client repeat it
 	}
 	return nil
+}
+
+// isUndecided reports whether err leaves open what became of a request: the transport has failed, or the leader has
+// stopped or given up.
+func isUndecided(err error) bool {
+	if err == nil || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		return false
+	}
+	return !isLeaderError(err) || status.Code(err) == codes.Unavailable || status.Code(err) == codes.Canceled
 }
 
 // isLeaderError reports whether err came from the leader, and not from the transport.

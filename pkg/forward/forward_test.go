@@ -19,10 +19,12 @@ import (
 	"google.golang.org/grpc/encoding"
 	encodingproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -38,6 +40,7 @@ type follower struct {
 	mu      sync.Mutex
 	leader  Leader        // mu
 	changed chan struct{} // mu
+	tickets *ticket.Book  // mu; nil unless the test has called useTickets
 	reach   func(ctx context.Context, revision int64) error
 }
 
@@ -53,7 +56,7 @@ func (f *follower) Reach(ctx context.Context, revision int64) error { return f.r
 func (f *follower) follow(id uint64, conn *grpc.ClientConn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leader = Leader{ID: id, Conn: conn}
+	f.leader = Leader{ID: id, Conn: conn, Term: f.leader.Term + 1, Tickets: f.tickets}
 	close(f.changed)
 	f.changed = make(chan struct{})
 }
@@ -109,6 +112,7 @@ type scriptedLeader struct {
 
 	refuses  atomic.Bool // whether it refuses streams
 	refusals atomic.Int32
+	older    atomic.Bool // whether it is of a release without tickets
 }
 
 // scriptedStream is a stream that the leader has accepted.
@@ -122,6 +126,9 @@ func startLeader(t *testing.T, id uint64) *scriptedLeader {
 	t.Helper()
 	l := &scriptedLeader{id: id, streams: make(chan *scriptedStream, 10), others: make(chan struct{}, 10)}
 	g := grpc.NewServer(grpc.ForceServerCodecV2(frameCodec{}), grpc.UnknownServiceHandler(func(_ any, s grpc.ServerStream) error {
+		if method, _ := grpc.MethodFromServerStream(s); l.older.Load() && method != PlainMethod(method) {
+			return status.Error(codes.Unimplemented, "unknown service")
+		}
 		l.others <- struct{}{}
 		<-s.Context().Done()
 		return s.Context().Err()
@@ -132,7 +139,11 @@ func startLeader(t *testing.T, id uint64) *scriptedLeader {
 			l.refusals.Add(1)
 			return status.Error(codes.PermissionDenied, "the test refuses it")
 		}
-		if err := stream.SendHeader(nil); err != nil {
+		header := metadata.Pairs(ticketsKey, "")
+		if l.older.Load() {
+			header = nil
+		}
+		if err := stream.SendHeader(header); err != nil {
 			return err
 		}
 		s := &scriptedStream{t: t, stream: stream, end: make(chan error, 1)}
@@ -237,7 +248,7 @@ func (f *follower) put(ctx context.Context, key string) <-chan result {
 	done := make(chan result, 1)
 	go func() {
 		resp := new(pb.PutResponse)
-		err := f.send(ctx, &Request{Method: pb.KV_Put_FullMethodName, Message: &pb.PutRequest{Key: []byte(key)}, Response: resp, Kind: Put})
+		err := f.send(ctx, &Request{Method: pb.KV_Put_FullMethodName, Message: &pb.PutRequest{Key: []byte(key)}, Response: resp, Kind: Put, Once: true})
 		done <- result{resp, err}
 	}()
 	return done

@@ -2,9 +2,11 @@ package forward
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,16 +19,28 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
 
-// leaderGrace is how long a replaced leader may take to answer the requests that it
-// already has. It learns their outcome as soon as it hears from the next leader. A
-// leader that is paused or cut off does not answer in this time.
-const leaderGrace = time.Second
+// olderLeaderGrace is how long a replaced leader that accepts no tickets may take to answer
+// the requests that it already has. It learns their outcome as soon as it hears from the next
+// leader. A leader that is paused or cut off does not answer in this time.
+const olderLeaderGrace = time.Second
 
 // errLeaderFailed answers requests whose outcome is unknown.
 var errLeaderFailed = rpctypes.ErrGRPCTimeoutDueToLeaderFail
+
+// errUnanswered: the request was sent with a ticket, and only the log can tell its outcome.
+var errUnanswered = errors.New("the leader has not answered")
+
+// orUnanswered converts the result of a request that was sent with a ticket.
+func orUnanswered(err error) error {
+	if isUndecided(err) {
+		return errUnanswered
+	}
+	return err
+}
 
 // links holds the links to the leader and to nodes that led a moment ago.
 type links struct {
@@ -40,8 +54,11 @@ type links struct {
 
 type leaderConn struct {
 	id   uint64
+	term uint64
 	conn *grpc.ClientConn
 }
+
+func connOf(leader Leader) leaderConn { return leaderConn{leader.ID, leader.Term, leader.Conn} }
 
 func newLinks() *links {
 	ls := &links{open: make(map[leaderConn]*link)}
@@ -51,7 +68,7 @@ func newLinks() *links {
 
 // get returns the link to leader, or nil after close.
 func (ls *links) get(n *Node, leader Leader) *link {
-	at := leaderConn{leader.ID, leader.Conn}
+	at := connOf(leader)
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if l := ls.open[at]; l != nil && !l.isClosed() {
@@ -63,7 +80,7 @@ func (ls *links) get(n *Node, leader Leader) *link {
 	for _, other := range ls.open {
 		wakeUp(other.recheckLeader)
 	}
-	l := newLink(n, at)
+	l := newLink(n, leader)
 	ls.open[at] = l
 	ls.running.Go(func() {
 		l.run(ls.ctx)
@@ -84,7 +101,7 @@ func (ls *links) close() {
 	ls.running.Wait()
 }
 
-// link carries requests to one leader while it leads. Requests that arrive while a
+// link carries requests to one leader during one term. Requests that arrive while a
 // message is being sent travel together in the next one, and so do the answers. Each
 // handler is woken once: when this node shows the result.
 //
@@ -102,6 +119,7 @@ type link struct {
 	hasAnswers    chan struct{} // 1 buffered: answered is not empty
 	ended         chan struct{} // closed when nobody waits for this leader any more
 	warned        bool          // belongs to run: see warn
+	older         atomic.Bool   // the leader accepts no tickets, or this node has none; never reset
 
 	mu              sync.Mutex
 	last            uint64           // mu; number of the newest call
@@ -122,20 +140,31 @@ type call struct {
 	size     int       // of req, encoded
 	resp     Response  // owned by recvLoop until the call is answered
 	deadline time.Time // the client's; zero if it has none
-	start    time.Time
+	limit    limit
 	done     chan error // 1 buffered: the outcome
 	span     trace.Span // nil: it is not traced
 
-	sent     bool // guarded by the link's mu, as answered is
+	ticket   ticket.Ticket // guarded by the link's mu until it is sent; zero if it is sent without one
+	sent     bool          // guarded by the link's mu, as answered is
 	answered bool
 	revision int64 // set before answered
 }
 
-func newLink(n *Node, leader leaderConn) *link {
-	return &link{
-		node: n, leader: leader, open: make(map[uint64]*call),
+// failure returns the outcome of c if its answer is err.
+func (c *call) failure(err error) error {
+	if c.ticket == (ticket.Ticket{}) {
+		return err
+	}
+	return orUnanswered(err)
+}
+
+func newLink(n *Node, leader Leader) *link {
+	l := &link{
+		node: n, leader: connOf(leader), open: make(map[uint64]*call),
 		recheckLeader: make(chan struct{}, 1), wake: make(chan struct{}, 1), hasAnswers: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
+	l.older.Store(leader.Tickets == nil)
+	return l
 }
 
 func (l *link) isClosed() bool {
@@ -178,12 +207,11 @@ func (l *link) warn(err error) {
 	l.warned = true
 }
 
-// watchLeader returns when another node has been the leader for leaderGrace, or when ctx
-// ends.
+// watchLeader returns when a later term has a leader, or when ctx ends.
 func (l *link) watchLeader(ctx context.Context) {
 	for {
 		leader, changed := l.node.cfg.Cluster.Leader()
-		if leader.ID != 0 && l.leader != (leaderConn{leader.ID, leader.Conn}) {
+		if leader.ID != 0 && l.leader != connOf(leader) {
 			break
 		}
 		select {
@@ -194,8 +222,11 @@ func (l *link) watchLeader(ctx context.Context) {
 		}
 	}
 	l.close()
+	if !l.older.Load() {
+		return
+	}
 	select {
-	case <-time.After(leaderGrace):
+	case <-time.After(olderLeaderGrace):
 	case <-ctx.Done():
 	}
 }
@@ -211,11 +242,15 @@ func (l *link) close() {
 	l.queue = nil
 }
 
-// call lets the leader answer req. ErrGRPCNoLeader: the leader did not get the request,
+// call lets the leader answer r. ErrGRPCNoLeader: the leader did not get the request,
 // or refused it since it does not lead. ErrGRPCTimeout: the request is done, but this
 // node does not show the result. errLeaderFailed: the outcome is unknown.
-func (l *link) call(ctx context.Context, kind Kind, req proto.Message, resp Response) error {
-	c := &call{kind: kind, caller: l.node.cfg.Caller(ctx), req: req, size: proto.Size(req), resp: resp, start: time.Now(), done: make(chan error, 1)}
+// errUnanswered: the outcome is that of t.
+func (l *link) call(ctx context.Context, r *Request, t ticket.Ticket, limit limit) error {
+	c := &call{
+		kind: r.Kind, caller: l.node.cfg.Caller(ctx), req: r.Message, size: proto.Size(r.Message), resp: r.Response,
+		ticket: t, limit: limit, done: make(chan error, 1),
+	}
 	c.deadline, _ = ctx.Deadline()
 	if tracing.On(ctx) {
 		c.span = trace.SpanFromContext(ctx)
@@ -230,24 +265,6 @@ func (l *link) call(ctx context.Context, kind Kind, req proto.Message, resp Resp
 		l.abandon(c)
 		return ctx.Err()
 	}
-}
-
-// invoke is call, with a gRPC call of its own.
-func (l *link) invoke(ctx context.Context, method string, req, resp any) error {
-	ctx, cancel := context.WithCancel(l.node.Outgoing(ctx))
-	defer cancel()
-	go func() {
-		select {
-		case <-l.ended:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	if err := l.leader.conn.Invoke(ctx, method, req, resp); err != nil {
-		return err
-	}
-	trace.SpanFromContext(ctx).AddEvent(answeredEvent)
-	return nil
 }
 
 func (l *link) push(c *call) bool {
@@ -265,7 +282,7 @@ func (l *link) push(c *call) bool {
 	}
 	if !l.expiryScheduled {
 		l.expiryScheduled = true
-		time.AfterFunc(l.node.cfg.Timeout/8, l.expireCalls)
+		time.AfterFunc(l.node.cfg.Timeout/limitChecks, l.expireCalls)
 	}
 	return true
 }
@@ -300,14 +317,13 @@ func (l *link) withdraw(c *call) {
 	}
 }
 
-// expireCalls fails the calls that have exceeded the request timeout. One timer for all
+// expireCalls fails the calls that have exceeded their limit. One timer for all
 // calls is cheaper than one each.
 func (l *link) expireCalls() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	timeout := l.node.cfg.Timeout
 	for _, c := range l.open {
-		if time.Since(c.start) < timeout {
+		if !l.node.exceeded(c.limit) {
 			continue
 		}
 		l.withdraw(c)
@@ -322,7 +338,7 @@ func (l *link) expireCalls() {
 	}
 	l.answered = slices.DeleteFunc(l.answered, func(c *call) bool { return l.open[c.id] != c }) // nobody waits for their results
 	if l.expiryScheduled = len(l.open) > 0; l.expiryScheduled {
-		time.AfterFunc(timeout/8, l.expireCalls)
+		time.AfterFunc(l.node.cfg.Timeout/limitChecks, l.expireCalls)
 	}
 }
 
@@ -333,7 +349,7 @@ func (l *link) failInFlight() {
 	l.canceled = nil
 	for _, c := range l.open {
 		if c.sent && !c.answered {
-			l.complete(c, errLeaderFailed)
+			l.complete(c, c.failure(errLeaderFailed))
 		}
 	}
 }
@@ -347,8 +363,12 @@ func (l *link) runStream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if md, err := stream.Header(); err != nil || md == nil { // refused: nothing was sent
+	header, err := stream.Header()
+	if err != nil || header == nil { // refused: nothing was sent
 		return stream.RecvMsg(new(frames))
+	}
+	if len(header.Get(ticketsKey)) == 0 {
+		l.older.Store(true)
 	}
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -394,6 +414,9 @@ func (l *link) take(calls []*call, canceled []uint64) ([]*call, []uint64) {
 			break
 		}
 		size += sizeFrame(c.size)
+		if l.older.Load() {
+			c.ticket = ticket.Ticket{}
+		}
 		c.sent = true
 		calls = append(calls, c)
 	}
@@ -407,7 +430,7 @@ var requestBuffers = mem.NewTieredBufferPool(4<<10, 16<<10, 64<<10, 128<<10)
 func (l *link) encode(calls []*call, canceled []uint64) encodedMessage {
 	size := len(canceled) * sizeFrame(0)
 	for _, c := range calls {
-		size += sizeFrame(c.size) + sizeFrame(len(c.caller))
+		size += sizeFrame(c.size) + sizeFrame(len(c.caller)) + sizeFrame(ticket.MaxBytes)
 		if c.span != nil {
 			size += sizeFrame(traceBytes)
 		}
@@ -420,7 +443,8 @@ func (l *link) encode(calls []*call, canceled []uint64) encodedMessage {
 	marshal := proto.MarshalOptions{UseCachedSize: true}
 	for _, c := range calls {
 		var millis uint64
-		if left := time.Until(c.deadline); !c.deadline.IsZero() && left < l.node.cfg.Timeout {
+		if !c.deadline.IsZero() {
+			left := min(time.Until(c.deadline), c.limit.longest)
 			millis = uint64(max(left/time.Millisecond, 0)) + 1 // rounded up: the leader must not give up first
 		}
 		if c.span != nil {
@@ -429,6 +453,10 @@ func (l *link) encode(calls []*call, canceled []uint64) encodedMessage {
 		}
 		if c.caller != nil {
 			data = append(appendFrame(data, c.id, callerFrame, 0, len(c.caller)), c.caller...)
+		}
+		if c.ticket != (ticket.Ticket{}) {
+			body := c.ticket.Append(make([]byte, 0, ticket.MaxBytes))
+			data = append(appendFrame(data, c.id, ticketFrame, 0, len(body)), body...)
 		}
 		data = appendFrame(data, c.id, c.kind, millis, c.size)
 		data, _ = marshal.MarshalAppend(data, c.req) // only strings can be invalid, and requests have none
@@ -474,7 +502,7 @@ func (l *link) handleResponse(f frame) error {
 		if err := proto.Unmarshal(f.body, &st); err != nil {
 			return err
 		}
-		l.complete(c, status.FromProto(&st).Err())
+		l.complete(c, c.failure(status.FromProto(&st).Err()))
 		return nil
 	}
 	if err := proto.Unmarshal(f.body, c.resp); err != nil {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -27,15 +28,15 @@ import (
 func TestForwardTogether(t *testing.T) {
 	leader := startLeader(t, 9)
 	f := startFollower(t, leader, time.Minute)
-	l := newLink(f.Node, leaderConn{leader.id, leader.conn})
+	l := newLink(f.Node, Leader{ID: leader.id, Conn: leader.conn, Term: 1})
 	const n = 20
 	var calls sync.WaitGroup
 	for i := range n {
 		calls.Go(func() {
 			resp := new(pb.PutResponse)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a distant deadline is not sent
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			err := l.call(ctx, Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
+			err := l.callWith(ctx, Put, &pb.PutRequest{Key: fmt.Append(nil, i)}, resp)
 			if err != nil || resp.Header.Revision != int64(1000+i) {
 				t.Errorf("call %d: %v, %v", i, resp, err)
 			}
@@ -67,6 +68,11 @@ func TestForwardTogether(t *testing.T) {
 	running.Wait()
 }
 
+func (l *link) callWith(ctx context.Context, kind Kind, req proto.Message, resp Response) error {
+	r := &Request{Kind: kind, Message: req, Response: resp}
+	return l.call(ctx, r, ticket.Ticket{}, l.node.limitOf(r))
+}
+
 func (l *link) waiting() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +102,7 @@ func TestForwardStatus(t *testing.T) {
 	}
 }
 
-// TestForwardCut: if a stream ends, the outcome of the requests sent on it is unknown,
+// TestForwardCut: if a stream ends, the outcome of the requests sent on it without a ticket is unknown,
 // and they are not sent again. The next request opens a new stream.
 func TestForwardCut(t *testing.T) {
 	response := answerFrame(t, 1, responseFrame, answerOf(7))
@@ -235,17 +241,17 @@ func TestForwardDeadline(t *testing.T) {
 func TestForwardCanceledBefore(t *testing.T) {
 	leader := startLeader(t, 9)
 	f := startFollower(t, leader, time.Minute)
-	l := newLink(f.Node, leaderConn{leader.id, leader.conn})
+	l := newLink(f.Node, Leader{ID: leader.id, Conn: leader.conn, Term: 1})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 2)
-	go func() { done <- l.call(ctx, Put, &pb.PutRequest{Key: []byte("a")}, new(pb.PutResponse)) }()
+	go func() { done <- l.callWith(ctx, Put, &pb.PutRequest{Key: []byte("a")}, new(pb.PutResponse)) }()
 	testaid.Eventually(t, "a request waits", func() bool { return l.waiting() == 1 })
 	cancel()
 	if err := <-done; err != context.Canceled { //nolint:errorlint // as it is
 		t.Error(err)
 	}
 	go func() {
-		done <- l.call(testaid.Context(t), DeleteRange, &pb.DeleteRangeRequest{Key: []byte("b")}, new(pb.DeleteRangeResponse))
+		done <- l.callWith(testaid.Context(t), DeleteRange, &pb.DeleteRangeRequest{Key: []byte("b")}, new(pb.DeleteRangeResponse))
 	}()
 	testaid.Eventually(t, "a request waits", func() bool { return l.waiting() == 1 })
 	ctx, cancel = context.WithCancel(t.Context())
@@ -317,7 +323,7 @@ func TestForwardUnshown(t *testing.T) {
 }
 
 // TestForwardNextLeader: when another node becomes the leader, it gets the requests
-// that were not sent. The old leader may still answer those that it has for a while.
+// that were not sent. An old leader without tickets may still answer those that it has for a while.
 // After that their outcome is unknown.
 func TestForwardNextLeader(t *testing.T) {
 	old, next := startLeader(t, 8), startLeader(t, 9)
@@ -358,7 +364,7 @@ func TestForwardNextLeader(t *testing.T) {
 	}
 	wantError(t, outcomes[1], rpctypes.ErrGRPCTimeoutDueToLeaderFail)
 	wantError(t, <-alone, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
-	if took := time.Since(begun); took < leaderGrace || took > 10*leaderGrace {
+	if took := time.Since(begun); took < olderLeaderGrace || took > 10*olderLeaderGrace {
 		t.Errorf("it took %v", took)
 	}
 }

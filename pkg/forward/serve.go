@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
 
@@ -110,7 +111,8 @@ func (fs *forwardStream) serve() error {
 	if to := metadata.ValueFromIncomingContext(fs.stream.Context(), forwardedKey); len(to) != 1 || to[0] != self {
 		return status.Errorf(codes.PermissionDenied, "keelson: the requests are for another node: this is %s", self)
 	}
-	if err := fs.stream.SendHeader(nil); err != nil { // the other node sends nothing before it has the header
+	// The other node sends nothing before it has the header.
+	if err := fs.stream.SendHeader(metadata.Pairs(ticketsKey, "")); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(fs.stream.Context())
@@ -132,17 +134,14 @@ func (fs *forwardStream) recvLoop(ctx context.Context) error {
 		asking := ctx
 		for len(message) > 0 {
 			f, err := message.next()
-			if err == nil && f.kind == traceFrame {
-				asking = tracing.WithParent(asking, string(f.body))
-				continue
-			}
-			if err == nil && f.kind == callerFrame {
-				if asking, err = fs.cfg.WithCaller(asking, f.body); err == nil {
-					continue
-				}
+			if err == nil && describesNext(f.kind) {
+				asking, err = fs.describe(asking, f)
 			}
 			if err != nil {
 				return status.Error(codes.InvalidArgument, err.Error())
+			}
+			if describesNext(f.kind) {
+				continue
 			}
 			if f.kind == cancelFrame {
 				fs.cancel(f.id)
@@ -155,6 +154,24 @@ func (fs *forwardStream) recvLoop(ctx context.Context) error {
 			fs.dispatch(asking, f, held)
 			asking = ctx
 		}
+	}
+}
+
+// describesNext reports whether frames of this kind belong to the request that follows them.
+func describesNext(kind Kind) bool {
+	return kind == traceFrame || kind == callerFrame || kind == ticketFrame
+}
+
+// describe adds such a frame to the context of its request.
+func (fs *forwardStream) describe(ctx context.Context, f frame) (context.Context, error) {
+	switch f.kind {
+	case traceFrame:
+		return tracing.WithParent(ctx, string(f.body)), nil
+	case callerFrame:
+		return fs.cfg.WithCaller(ctx, f.body)
+	default:
+		t, _, err := ticket.Parse(f.body)
+		return ticket.With(ctx, t), err
 	}
 }
 

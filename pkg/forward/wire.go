@@ -46,6 +46,8 @@ const (
 	// tracing.Parent. The frame has number 0, which no request has: an older node refuses
 	// it, and nobody waits for the answer.
 	traceFrame Kind = 8
+
+	ticketFrame Kind = 9 // the body is the ticket of the next request; only for a leader that has sent ticketsKey
 )
 
 const (

@@ -76,6 +76,10 @@ func (s *Server) forward(ctx context.Context, leader Leader, m *method, req any)
 	resp := m.leader()
 	r := forward.Request{
 		Method: m.name, Message: req.(proto.Message), Response: resp, Patient: m.noTimeout.has(req), Fence: m.changes == otherData,
+		Once: m.once, ReadOnly: m.onlyReads(req),
+	}
+	if m.changes != nothing && !r.ReadOnly {
+		r.Limit = s.writeLimit(ctx)
 	}
 	if m.inFrame(req) {
 		r.Kind = m.framed.kind
@@ -123,6 +127,8 @@ func (s *Server) RegisterForwarded(g grpc.ServiceRegistrar) {
 		}
 	}
 	s.node.Register(g, answers)
+	pb.RegisterKVServer(forward.Ticketed(g), kv)
+	pb.RegisterLeaseServer(forward.Ticketed(g), &leaseServer{Server: s})
 }
 
 // answerForwarded answers requests of a method as if each had come alone.

@@ -32,7 +32,7 @@ import (
 //	admit           refuses a large request if memory is short;    size, large
 //	                a large response waits for it (budget.go)
 //	routeToLeader   forwards it to the leader, and waits until     leader, local, framed, noTimeout,
-//	                this node has applied the result               afterForward, changes, takesSpace
+//	                this node has applied the result               once, afterForward, changes, takesSpace
 //	recheckAuth     checks the permissions again, on the state     perms, changes, reads,
 //	                that the handler uses (authcheck.go)           sideEffects
 //	handler         validates it (validate.go) and serves it
@@ -118,6 +118,7 @@ type method struct {
 	local        requests                // that every node answers itself all the same
 	framed       *framed                 // how small requests travel to the leader together; nil: each is a gRPC call of its own
 	noTimeout    requests                // that are exempt from the request timeout
+	once         bool                    // a forwarded request whose answer is lost is applied exactly once; only for the services KV and Lease
 	afterForward step                    // what another node than the leader still does before it answers
 	changes      change                  // what requests change
 	reads        requests                // that only read, although the method has changes
@@ -142,6 +143,14 @@ func (m *method) bytes(req any) int {
 	return m.size(req)
 }
 
+// onlyReads reports whether req changes nothing, in the store or elsewhere.
+func (m *method) onlyReads(req any) bool {
+	if m.changes == nothing {
+		return !m.sideEffects
+	}
+	return m.reads.has(req)
+}
+
 // change is what the requests of a method change. etcd's metrics call requests that
 // change something proposals.
 type change int
@@ -159,12 +168,13 @@ var methods = named(map[string]*method{
 		size: of(rangeBytes), large: always, relayed: always},
 	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms), relayed: always},
 	pb.KV_Put_FullMethodName: {perms: keyPerms(checkPut, putPerms), size: of(putBytes), leader: empty[pb.PutResponse],
-		framed: inFrames(forward.Put, (*kvServer).Put), changes: keys, takesSpace: true},
+		framed: inFrames(forward.Put, (*kvServer).Put), once: true, changes: keys, takesSpace: true},
 	pb.KV_DeleteRange_FullMethodName: {perms: keyPerms(checkDelete, deletePerms), size: of(deleteBytes), large: of(isLargeDelete), leader: empty[pb.DeleteRangeResponse],
-		framed: inFrames(forward.DeleteRange, (*kvServer).DeleteRange), changes: keys},
+		framed: inFrames(forward.DeleteRange, (*kvServer).DeleteRange), once: true, changes: keys},
 	pb.KV_Txn_FullMethodName: {perms: txnKeyPerms(), size: of(txnBytes), large: of(isLargeTxn), leader: empty[pb.TxnResponse], local: of(isReadOnly),
-		framed: inFrames(forward.Txn, (*kvServer).Txn), changes: keys, takesSpace: true, relayed: of(isReadOnly)},
-	pb.KV_Compact_FullMethodName: {perms: rootRole, leader: empty[pb.CompactionResponse], noTimeout: of((*pb.CompactionRequest).GetPhysical), afterForward: awaitDeleted, changes: otherData},
+		framed: inFrames(forward.Txn, (*kvServer).Txn), once: true, changes: keys, takesSpace: true, relayed: of(isReadOnly)},
+	pb.KV_Compact_FullMethodName: {perms: rootRole, leader: empty[pb.CompactionResponse], noTimeout: of((*pb.CompactionRequest).GetPhysical),
+		once: true, afterForward: awaitDeleted, changes: otherData},
 
 	pb.Watch_Watch_FullMethodName: {perms: perWatch, relayed: always},
 
@@ -176,8 +186,8 @@ var methods = named(map[string]*method{
 
 	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 
-	pb.Lease_LeaseGrant_FullMethodName:      {perms: anyUser, leader: empty[pb.LeaseGrantResponse], changes: otherData, takesSpace: true},
-	pb.Lease_LeaseRevoke_FullMethodName:     {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse], changes: otherData},
+	pb.Lease_LeaseGrant_FullMethodName:      {perms: anyUser, leader: empty[pb.LeaseGrantResponse], once: true, changes: otherData, takesSpace: true},
+	pb.Lease_LeaseRevoke_FullMethodName:     {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse], once: true, changes: otherData},
 	pb.Lease_LeaseKeepAlive_FullMethodName:  {perms: needs(keepAlivePerms)}, // passes each renewal on: see forward.Renewals
 	pb.Lease_LeaseTimeToLive_FullMethodName: {perms: needs(timeToLivePerms), leader: empty[pb.LeaseTimeToLiveResponse]},
 	pb.Lease_LeaseLeases_FullMethodName:     {perms: needs(leasesPerms), relayed: always},

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 
+	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
 
@@ -47,7 +48,9 @@ func (h *traceHandler) TagRPC(ctx context.Context, info *stats.RPCTagInfo) conte
 		ctx = tracing.WithParent(ctx, header[0])
 	}
 	if parent := trace.SpanContextFromContext(ctx); parent.IsSampled() || !parent.IsValid() && h.roots {
-		return h.Handler.TagRPC(ctx, info)
+		plain := *info
+		plain.FullMethodName = forward.PlainMethod(info.FullMethodName)
+		return h.Handler.TagRPC(ctx, &plain)
 	}
 	return ctx
 }

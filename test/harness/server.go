@@ -66,6 +66,9 @@ type Server struct {
 	args []string
 }
 
+// AddArgs adds arguments for all later starts.
+func (s *Server) AddArgs(args ...string) { s.args = append(s.args, args...) }
+
 // StartServer starts the backend and waits until it is healthy. Further arguments are
 // passed on; both backends use etcd's flags. DatastoreArgs chooses the place of keelson's
 // data, unless args contain --datastore.

@@ -34,10 +34,15 @@ func EventOf(ev *clientv3.Event) Event {
 // compacted.
 func ReadLog(t testing.TB, c *clientv3.Client, last int64) []Event {
 	t.Helper()
+	return readLogFrom(t, c, 1, last)
+}
+
+func readLogFrom(t testing.TB, c *clientv3.Client, first, last int64) []Event {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
 	defer cancel()
 	var log []Event
-	for resp := range c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(1)) {
+	for resp := range c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first)) {
 		if err := resp.Err(); err != nil {
 			t.Fatalf("reading the history: %v", err)
 		}

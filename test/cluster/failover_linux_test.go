@@ -1,0 +1,159 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/faultdisk"
+	"github.com/keelson-io/keelson/test/internal/faults"
+)
+
+// failover is something that happens to a leader.
+type failover struct {
+	name     string
+	survives bool // the leader's own clients must see no error either
+	begin    func(c *cluster, leader *node, disk *faultdisk.Disk) (end func())
+}
+
+var failovers = []failover{
+	{"crash", false, func(_ *cluster, leader *node, _ *faultdisk.Disk) func() {
+		leader.Kill()
+		return leader.Restart
+	}},
+	{"power cut", false, func(c *cluster, leader *node, _ *faultdisk.Disk) func() { // no connection is closed
+		faults.Signal(c.t, leader.Server, syscall.SIGSTOP)
+		return func() {
+			leader.Kill()
+			leader.Restart()
+		}
+	}},
+	{"stop", false, func(c *cluster, leader *node, _ *faultdisk.Disk) func() {
+		if err := leader.Stop(); err != nil {
+			c.t.Error(err)
+		}
+		return leader.Restart
+	}},
+	{"freeze", true, func(c *cluster, leader *node, _ *faultdisk.Disk) func() {
+		faults.Signal(c.t, leader.Server, syscall.SIGSTOP)
+		return func() { faults.Signal(c.t, leader.Server, syscall.SIGCONT) }
+	}},
+	{"disk stall", true, func(c *cluster, leader *node, disk *faultdisk.Disk) func() {
+		resume := disk.Hang()
+		c.t.Cleanup(resume)
+		harness.Eventually(c.t, "another node leads", func() bool {
+			return slices.ContainsFunc(c.others(leader), func(x *node) bool { return x.leads(c.t.Context()) })
+		})
+		return resume
+	}},
+	{"move", true, func(c *cluster, leader *node, _ *faultdisk.Disk) func() {
+		c.makeLeader(c.others(leader)[0])
+		return func() {}
+	}},
+	{"broken links", true, func(_ *cluster, leader *node, _ *faultdisk.Disk) func() { // the leader stays
+		leader.proxy.Cut()
+		leader.proxy.Resume()
+		return func() {}
+	}},
+}
+
+// TestFailoverIsOnlyAPause: whatever happens to the leader, clients that never retry get the true response to every
+// write, and the log has each write once.
+func TestFailoverIsOnlyAPause(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{3, 5, 2} {
+		t.Run(fmt.Sprint(n, " nodes"), func(t *testing.T) {
+			if n != 3 {
+				tier.Full(t)
+			}
+			t.Parallel()
+			c, disks := startFailoverCluster(t, slices.Repeat([]string{harness.KeelsonBinary(t)}, n)...)
+			rnd := faults.NewRandom(t)
+			for range faults.Rounds(t) {
+				for _, f := range failovers {
+					if n == 2 {
+						harness.AwaitFailover(t, c.nodes[0].Server, c.nodes[1].Server)
+					}
+					leader := c.leader()
+					via := c.others(leader)
+					if f.survives {
+						via = c.nodes
+					}
+					c.failOver(f, leader, disks[leader], via, rnd.IntN(2) == 0)
+				}
+			}
+		})
+	}
+}
+
+// TestFailoverBesideReleasedNode: a node of the previous release takes the receipts into its log, and may pass them on
+// as the next leader.
+func TestFailoverBesideReleasedNode(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c, disks := startFailoverCluster(t, harness.KeelsonBinary(t), harness.KeelsonBinary(t), harness.PreviousBinary(t))
+	leader := c.nodes[0]
+	for _, f := range failovers {
+		c.makeLeader(leader)
+		c.failOver(f, leader, disks[leader], c.nodes[1:2], false)
+	}
+}
+
+// startFailoverCluster starts a node for each program. Two get a witness.
+func startFailoverCluster(t *testing.T, programs ...string) (*cluster, map[*node]*faultdisk.Disk) {
+	disks, witness := map[*node]*faultdisk.Disk{}, harness.TempDir(t)
+	c := startClusterWith(t, len(programs), func(i int, x *node) {
+		disks[x] = faultdisk.New(t, programs[i])
+		x.Program = disks[x].Program
+		x.AddArgs("--snapshot-count=1000000") // a node that receives a snapshot cannot know every outcome
+		if len(programs) == 2 {
+			x.AddArgs("--witness=" + witness)
+		}
+	})
+	return c, disks
+}
+
+// failOver lets f happen while clients write through the nodes via.
+func (c *cluster) failOver(f failover, leader *node, disk *faultdisk.Disk, via []*node, compacting bool) {
+	t := c.t
+	c.serve("the previous fault", c.nodes...)
+	client := c.others(leader)[0].client
+	first := c.revision(client) + 1
+	writers := faults.NewWriters(t)
+	for _, x := range via {
+		writers.Add(fmt.Sprint(x.name, "/", first), x.client)
+	}
+	if compacting {
+		writers.AddCompactor(fmt.Sprint("compactor/", first), client)
+	}
+	writers.Flow("before a "+f.name, "")
+	end := f.begin(c, leader, disk)
+	writers.Flow("during a "+f.name, leader.name+"/")
+	end()
+	writers.Flow("after a "+f.name, "")
+	implied := writers.Finish()
+	if t.Failed() {
+		t.Fatalf("a %s of %s was more than a pause", f.name, leader.name)
+	}
+	faults.CheckImplied(t, client, implied, first, c.revision(client), !compacting)
+	if leases, err := client.Leases(t.Context()); err != nil || len(leases.Leases) > 0 {
+		t.Fatalf("leases after a %s: %v, %v", f.name, leases, err)
+	}
+}
+
+func (c *cluster) revision(client *clientv3.Client) (revision int64) {
+	faults.Retry(c.t, "reading the revision", func(ctx context.Context) error {
+		resp, err := client.Get(ctx, "revision")
+		if err == nil {
+			revision = resp.Header.Revision
+		}
+		return err
+	})
+	return revision
+}
