@@ -23,10 +23,12 @@ const (
 	// the times of the renewals come from that clock, too. The 20 s are sqllog.MaxClaim.
 	claimRuns = "until > UTC_TIMESTAMP(6) AND until < UTC_TIMESTAMP(6) + INTERVAL 20 SECOND"
 
-	// lockLessor returns whether this instance had the row last, and for how many microseconds it has been free.
-	lockLessor = "SELECT holder = ?, TIMESTAMPDIFF(MICROSECOND, until, UTC_TIMESTAMP(6)) FROM keelson_lessor WHERE id = 1 FOR UPDATE"
-	takeLessor = "UPDATE keelson_lessor SET holder = ?, until = UTC_TIMESTAMP(6) + INTERVAL ? SECOND, turns = turns + 1 WHERE id = 1"
-	keepLessor = takeLessor + " AND holder = ? AND " + claimRuns
+	// selectLessor returns whether this instance had the row last, and for how many microseconds it has been free. It
+	// takes no lock, with which a slow instance would hold up the lessor. So takeLessor compares the turns.
+	selectLessor = "SELECT holder = ?, TIMESTAMPDIFF(MICROSECOND, until, UTC_TIMESTAMP(6)), turns FROM keelson_lessor WHERE id = 1"
+	setLessor    = "UPDATE keelson_lessor SET holder = ?, until = UTC_TIMESTAMP(6) + INTERVAL ? SECOND, turns = turns + 1 WHERE id = 1"
+	takeLessor   = setLessor + " AND turns = ?"
+	keepLessor   = setLessor + " AND holder = ? AND " + claimRuns
 
 	// Expired leases always stay, since their revoke may be under way. An instance that
 	// keeps the row only deletes the remains of leases that clients have revoked.
@@ -88,8 +90,8 @@ func (c conn) Claim(ctx context.Context, kind sqllog.ClaimKind) (held bool, err 
 // takeLessor is Claim for an instance that is not the lessor yet.
 func (c conn) takeLessor(ctx context.Context, regain bool) (bool, error) {
 	var own, marked bool
-	var vacant int64
-	if err := c.QueryRow(ctx, lockLessor, c.l.core.Instance).Scan(&own, &vacant); errors.Is(err, sql.ErrNoRows) {
+	var vacant, turns int64
+	if err := c.QueryRow(ctx, selectLessor, c.l.core.Instance).Scan(&own, &vacant, &turns); errors.Is(err, sql.ErrNoRows) {
 		return false, nil // the caller explains it
 	} else if err != nil {
 		return false, err
@@ -99,7 +101,7 @@ func (c conn) takeLessor(ctx context.Context, regain bool) (bool, error) {
 	if !own && !free || regain && (ahead || !own) {
 		return false, nil
 	}
-	if held, err := c.update(ctx, takeLessor, c.l.core.Instance, claimSeconds); !held {
+	if held, err := c.update(ctx, takeLessor, c.l.core.Instance, claimSeconds, turns); !held {
 		return false, err
 	}
 	if err := c.QueryRow(ctx, selectMarked).Scan(&marked); err != nil {
