@@ -28,14 +28,14 @@ func (n *Node) serveDeadlines(s grpc.ServiceRegistrar) {
 }
 
 // Deadlines returns how the deadlines of leases pass from one leader to the next, for the lessor that the log's Lead runs.
-func (n *Node) Deadlines() deadlines.Begin {
-	return func(ctx context.Context) deadlines.Term {
-		return n.deadlines.Begin(ctx, deadlinePeers{n}, n.lessorTerm.Load())
-	}
-}
+func (n *Node) Deadlines() deadlines.Keeper { return deadlinePeers{n} }
 
-// deadlinePeers implements deadlines.Cluster.
+// deadlinePeers implements deadlines.Keeper and deadlines.Cluster.
 type deadlinePeers struct{ node *Node }
+
+func (p deadlinePeers) Begin(ctx context.Context) deadlines.Term {
+	return p.node.deadlines.Begin(ctx, p, p.node.lessorTerm.Load())
+}
 
 func (p deadlinePeers) Voters() deadlines.Voters {
 	ms := p.node.newest().Members()

@@ -92,7 +92,7 @@ func (g *generation) load(ctx context.Context) error {
 	}
 	g.store, g.front = s, s
 	g.hub = watch.New(s, watchOptions(b.set, b.open))
-	leases := lease.Options{Logger: b.log, Keys: s.LeaseKeys, Begin: g.passDeadlines()}
+	leases := lease.Options{Logger: b.log, Keys: s, Keeper: g.keeper()}
 	if shared := sharedOf(g.data); shared != nil {
 		notes := sharedLeases{shared, s}
 		leases.Shared, g.front = notes, sharedStore{s, notes}

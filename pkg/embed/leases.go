@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-// passDeadlines returns how the deadlines of leases pass from one lessor to the next, or nil on a single server.
-func (g *generation) passDeadlines() deadlines.Begin {
+// keeper returns how the deadlines of leases pass from one lessor to the next, or nil on a single server.
+func (g *generation) keeper() deadlines.Keeper {
 	if n, ok := g.backend.node.(hasPeers); ok {
 		return n.Deadlines()
 	}

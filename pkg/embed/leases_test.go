@@ -36,7 +36,8 @@ func TestReusedLeaseID(t *testing.T) {
 			testaid.Must(t, grant(2, 3600))
 			testaid.Must(t, grant(3, 3600))
 			var stale int
-			testaid.Must(t, db.QueryRowContext(t.Context(), "SELECT COUNT(*) FROM "+table+" WHERE expired OR until > '2199-01-01'").Scan(&stale))
+			query := "SELECT COUNT(*) FROM " + table + " WHERE expired OR until > '2199-01-01'"
+			testaid.Must(t, db.QueryRowContext(t.Context(), query).Scan(&stale))
 			if stale > 0 {
 				t.Errorf("%d new leases have the notes of earlier ones", stale)
 			}

@@ -29,7 +29,7 @@ type (
 		ControlConn(id uint64) *grpc.ClientConn
 		Role() duty.Role
 		SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), err error)
-		Deadlines() deadlines.Begin
+		Deadlines() deadlines.Keeper
 		Relay() *relay.Switch
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State

@@ -72,13 +72,13 @@ type Options struct {
 	// runs; nil: there is no other.
 	Shared Shared
 
-	// Keys returns the number of keys that a lease has, to pace the revokes. It must
-	// not block. If it is nil, each lease counts as one key.
-	Keys func(id int64) int
+	// Keys counts the keys of a lease, to pace the revokes. It must not block. If
+	// it is nil, each lease counts as one key.
+	Keys interface{ LeaseKeys(id int64) int }
 
-	// Begin passes the deadlines from one lessor to the next. If it is nil, each
+	// Keeper passes the deadlines from one lessor to the next. If it is nil, each
 	// Run starts every lease in full.
-	Begin deadlines.Begin
+	Keeper deadlines.Keeper
 }
 
 // Lease is a granted lease as List shows it.
@@ -104,7 +104,7 @@ type Lessor struct {
 	retry    time.Duration
 	log      *logrus.Entry
 	shared   Shared // may be nil
-	begin    deadlines.Begin
+	begin    func(context.Context) deadlines.Term
 
 	// revoke revokes a lease in the store.
 	revoke func(ctx context.Context, id int64) error
@@ -116,7 +116,7 @@ type Lessor struct {
 	granted  chan struct{}    // mu; closed by the next Granted
 	primary  bool             // mu; Run is running
 	term     deadlines.Term   // mu; of the present Run; nil unless primary
-	promoted chan struct{}    // mu; closed while primary; nil without Options.Begin
+	promoted chan struct{}    // mu; closed while primary; nil without Options.Keeper
 	demoted  chan struct{}    // mu; closed when the present Run ends
 	leases   map[int64]*entry // mu
 	due      dueHeap          // mu; every lease that is not in expired, while primary
@@ -152,8 +152,9 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 	if opt.Logger == nil {
 		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
-	if opt.Keys == nil {
-		opt.Keys = func(int64) int { return 1 }
+	keys := func(int64) int { return 1 }
+	if opt.Keys != nil {
+		keys = opt.Keys.LeaseKeys
 	}
 	l := &Lessor{
 		clock:    opt.Clock,
@@ -161,17 +162,15 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 		retry:    opt.RetryInterval,
 		log:      opt.Logger,
 		shared:   opt.Shared,
-		begin:    opt.Begin,
-		expired:  backlog{keys: opt.Keys},
+		expired:  backlog{keys: keys},
 		revoke:   revoke,
 		wake:     make(chan struct{}, 1),
 		granted:  make(chan struct{}),
 		leases:   make(map[int64]*entry),
 	}
-	if l.begin == nil {
-		l.begin = l.beginInFull
-	} else {
-		l.promoted = make(chan struct{})
+	l.begin = l.beginInFull
+	if opt.Keeper != nil {
+		l.begin, l.promoted = opt.Keeper.Begin, make(chan struct{})
 	}
 	return l
 }

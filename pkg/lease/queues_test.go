@@ -8,12 +8,16 @@ import (
 	"time"
 )
 
+type keyCounts func(id int64) int
+
+func (count keyCounts) LeaseKeys(id int64) int { return count(id) }
+
 // TestExpiryByKeys: leases with many keys that expire together go one round at a time, and do not hold up a lock.
 func TestExpiryByKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const events, huge, lock = 100, 50, 1000
 		keys := func(id int64) int { return cmp.Or(map[int64]int{huge: 20_000, lock: 1}[id], 400) }
-		l, s := newFake(Options{Keys: keys})
+		l, s := newFake(Options{Keys: keyCounts(keys)})
 		for id := range int64(events) {
 			l.Granted(id+1, 10, 0)
 		}
@@ -47,7 +51,7 @@ func TestSlowRounds(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 			return nil
 		}
-		l := New(slow, Options{Keys: func(int64) int { return keysPerRound }})
+		l := New(slow, Options{Keys: keyCounts(func(int64) int { return keysPerRound })})
 		for id := range int64(20) {
 			l.Granted(id+1, 10, 0)
 		}

@@ -148,6 +148,26 @@ func TestPutGetDelete(t *testing.T) {
 	}
 }
 
+func TestLeaseKeys(t *testing.T) {
+	f := open(t, &memlog.Disk{}, Options{})
+	want := map[int64]int{-1: 1, 1: 3, 2: 0, 1<<63 - 1: 2}
+	for id, keys := range want {
+		if _, err := f.LeaseGrant(t.Context(), id, 60); err != nil {
+			t.Fatal(err)
+		}
+		for i := range keys {
+			if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte{byte(keys), byte(i)}, Lease: id}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for id, keys := range want {
+		if got := f.LeaseKeys(id); got != keys {
+			t.Errorf("lease %d has %d keys, want %d", id, got, keys)
+		}
+	}
+}
+
 // TestReopen: after any history, a new store on the same log gives the same answers.
 func TestReopen(t *testing.T) {
 	disk := &memlog.Disk{}
@@ -181,7 +201,7 @@ func TestReopen(t *testing.T) {
 	if left.GrantedTTL != 60 || len(left.Keys) != 1 || string(left.Keys[0]) != "l" || left.Header.Revision != before.Revision {
 		t.Fatalf("the lease: %v", left)
 	}
-	if got := g.Leases(); len(got) != 1 || got[0] != (Lease{ID: lease.ID, TTL: 60, Seq: got[0].Seq}) {
+	if got := g.Leases(); len(got) != 1 || got[0] != (Lease{ID: lease.ID, TTL: 60, Seq: got[0].Seq}) || got[0].Seq == 0 {
 		t.Fatalf("leases: %v", got)
 	}
 	if resp, err := g.LeaseRevoke(t.Context(), lease.ID); err != nil || resp.Header.Revision != before.Revision+1 {

@@ -27,8 +27,11 @@ type Lease struct {
 	TTL time.Duration
 }
 
-// Begin starts a lessor's term, which lasts until ctx ends. It collects what earlier lessors have left.
-type Begin func(ctx context.Context) Term
+// Keeper passes on the deadlines of one server's lessor.
+type Keeper interface {
+	// Begin starts a term, which lasts until ctx ends. It collects what earlier lessors have left. Terms must not overlap.
+	Begin(ctx context.Context) Term
+}
 
 // Term is the time in which one lessor keeps the deadlines. The lessor calls Inherit for each lease, and then Run.
 // The methods are safe for concurrent use. Only Run and Await block.

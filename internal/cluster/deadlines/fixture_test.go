@@ -34,10 +34,10 @@ func newLedger(t *testing.T) *ledger {
 }
 
 // start replaces the lessor of a server, as a restart does.
-func (s *ledger) start(server uint64, shared lease.Shared, begin deadlines.Begin) {
+func (s *ledger) start(server uint64, shared lease.Shared, keeper deadlines.Keeper) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l := lease.New(s.revoke, lease.Options{Shared: shared, Begin: begin, Logger: testaid.NoLog()})
+	l := lease.New(s.revoke, lease.Options{Shared: shared, Keeper: keeper, Logger: testaid.NoLog()})
 	for id, g := range s.grants {
 		l.GrantedAt(id, g.ttl, 0, g.seq)
 	}

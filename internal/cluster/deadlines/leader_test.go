@@ -66,11 +66,11 @@ func (c *cluster) restart(id uint64, old bool) {
 	}
 	n := &node{replica: new(deadlines.Replica), since: time.Now(), old: old}
 	c.locked(func() { c.nodes[id] = n })
-	var begin deadlines.Begin
-	if !old {
-		begin = func(ctx context.Context) deadlines.Term { return n.replica.Begin(ctx, view{c, id}, c.term()) }
+	if old {
+		c.start(id, nil, nil)
+	} else {
+		c.start(id, nil, view{c, id, n.replica})
 	}
-	c.start(id, nil, begin)
 }
 
 func (c *cluster) term() (term uint64) {
@@ -113,11 +113,14 @@ func (c *cluster) mustRenew(id int64) {
 	}
 }
 
-// view implements deadlines.Cluster.
+// view implements deadlines.Cluster and deadlines.Keeper.
 type view struct {
 	*cluster
-	self uint64
+	self    uint64
+	replica *deadlines.Replica
 }
+
+func (v view) Begin(ctx context.Context) deadlines.Term { return v.replica.Begin(ctx, v, v.term()) }
 
 func (v view) Voters() deadlines.Voters {
 	v.mu.Lock()

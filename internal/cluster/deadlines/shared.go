@@ -55,18 +55,15 @@ type Claim struct {
 	Others    bool      // there are other instances
 }
 
-// Shared returns the Begin of one instance. Its terms must not overlap.
-func Shared(db Database, log *logrus.Entry) Begin {
-	s := &instance{db: db, log: log}
-	return s.begin
-}
+// Shared returns the Keeper of one instance.
+func Shared(db Database, log *logrus.Entry) Keeper { return &instance{db: db, log: log} }
 
 // instance is the Term of a shared database's lessor. One value serves all terms.
 type instance struct {
 	db  Database
 	log *logrus.Entry
 
-	// These belong to begin and Run.
+	// These belong to Begin and Run.
 	tenure     int
 	served     time.Time
 	othersSeen time.Time
@@ -87,7 +84,7 @@ type row struct {
 	stored time.Time // the database has this deadline, or a later one
 }
 
-func (s *instance) begin(ctx context.Context) Term {
+func (s *instance) Begin(ctx context.Context) Term {
 	left, marked, err := s.db.Recall(ctx)
 	for attempt := 1; err != nil && attempt < recallAttempts && jobs.Sleep(ctx, time.Second); attempt++ {
 		left, marked, err = s.db.Recall(ctx)

@@ -14,7 +14,8 @@ import (
 // TestNoJITBehindPooler reads the settings of each statement from the server's log.
 func TestNoJITBehindPooler(t *testing.T) {
 	t.Parallel()
-	db := pgtest.ForTest(t, "jit=on", "shared_preload_libraries=auto_explain", "auto_explain.log_min_duration=0", "auto_explain.log_settings=on")
+	db := pgtest.ForTest(t, "jit=on", "shared_preload_libraries=auto_explain",
+		"auto_explain.log_min_duration=0", "auto_explain.log_settings=on")
 	ctx, at := t.Context(), db.URL("postgres", "host="+pgtest.PgBouncer(t, db, "transaction"), "sslmode=disable")
 	log, err := postgres.Open(ctx, postgres.Options{URL: at, Timeout: time.Minute, Logger: sharedtest.Quiet()})
 	succeed(t, err)
