@@ -128,7 +128,7 @@ func manifest(name, change string) string {
 kind: Deployment
 metadata: {name: %[1]s}
 spec:
-  minReadySeconds: %[2]s
+  revisionHistoryLimit: %[2]s
   selector: {matchLabels: {app: %[1]s}}
   template:
     metadata: {labels: {app: %[1]s}}
@@ -187,7 +187,7 @@ func (d *deployer) upgrade(ctx context.Context, n int) error {
 // patch makes sure that each failover meets a write. The commands spend most of their time starting.
 func (d *deployer) patch(ctx context.Context, n int) error {
 	systems.Sleep(ctx, 20*time.Millisecond)
-	_, err := d.call(ctx, http.MethodPatch, deployments+"/patched", fmt.Sprintf(`{"spec": {"minReadySeconds": %d}}`, n))
+	_, err := d.call(ctx, http.MethodPatch, deployments+"/patched", fmt.Sprintf(`{"spec": {"revisionHistoryLimit": %d}}`, n))
 	return err
 }
 
@@ -217,10 +217,10 @@ func (d *deployer) checkObjects(ctx context.Context, t *testing.T, applies, upgr
 	for name, changes := range map[string]int{"applied": applies, "upgraded": upgrades, "patched": patches} {
 		var got struct {
 			Metadata struct{ Generation int }
-			Spec     struct{ MinReadySeconds int }
+			Spec     struct{ RevisionHistoryLimit int }
 		}
 		must(t, json.Unmarshal(d.get(ctx, t, deployments+"/"+name), &got))
-		if got.Spec.MinReadySeconds != changes || got.Metadata.Generation != changes+1 {
+		if got.Spec.RevisionHistoryLimit != changes || got.Metadata.Generation != changes+1 {
 			t.Errorf("after %d changes, the Deployment %s is %+v", changes, name, got)
 		}
 	}
