@@ -17,7 +17,7 @@ import (
 // Instances on a shared database do not connect to each other. Each one reports its progress
 // there every few seconds, and publishes its other facts when they change.
 const (
-	silenceLimit      = 10 * time.Second // a running instance reports at least every 6 s
+	silenceLimit      = 10 * time.Second // a running instance reports at least every 8 s
 	publishInterval   = 2 * time.Second
 	republishInterval = 10 * time.Second // a crash of the database may lose them
 	retryInterval     = time.Minute
@@ -65,7 +65,7 @@ func publish(ctx context.Context, roster driver.Roster, n Node) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	ctx, cancel := context.WithTimeout(ctx, driver.PublishDelay+publishTimeout)
 	defer cancel()
 	return roster.Publish(ctx, facts)
 }
@@ -79,6 +79,9 @@ func (p *Reporter) stableFacts() (Node, error) {
 	n.Committed, n.Applied, n.Size, n.InUse, n.Alarms = 0, 0, 0, 0, nil
 	p.addProgress(&n)
 	n.Progress.PendingSeconds = 0
+	if ahead := n.ClockAheadSeconds; ahead != nil {
+		n.ClockAheadSeconds = new(seconds(*ahead).Round(100 * time.Millisecond).Seconds())
+	}
 	if c := n.Continuous; c != nil {
 		c.LagSeconds = seconds(c.LagSeconds).Truncate(silenceLimit).Seconds()
 	}

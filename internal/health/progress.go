@@ -33,6 +33,7 @@ type Progress struct {
 	Handover *duty.Handover `json:"handover,omitempty"` // the last one by this server
 	Unable   []duty.Kind    `json:"unable,omitempty"`   // the duties that it could not take over
 	Slow     bool           `json:"slow,omitempty"`     // to write to a shared database
+	Fast     bool           `json:"fast,omitempty"`     // it has just shown that the database is not slow
 }
 
 // Transfer is the progress of a snapshot. Total is an estimate.
@@ -79,7 +80,8 @@ func (r *Report) judgeProgress(n *Node) {
 		r.add("write-stalled", n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
 			"Check the part that this names. Writes resume by themselves.")
 	}
-	if n.Progress.Slow {
+	// A server cannot tell its own slowness from the database's.
+	if n.Progress.Slow && r.count(func(o *Node) bool { return o.State == Up && o.Progress.Fast }) > 0 {
 		r.warn("instance-slow", n, "its link to the database or its CPU is slow, so it lets other instances write first.",
 			"Check that machine and its network. This clears a minute after the last slow write.")
 	}

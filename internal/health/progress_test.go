@@ -29,7 +29,8 @@ func TestJudgeProgress(t *testing.T) {
 		{func(a, _, _ *Node) { a.State, a.Cause = Down, causeSlowHandshake }, "down", "MTU"},
 		{func(a, _, _ *Node) { a.Progress.Takeover = &Takeover{"b", "a slow disk", 120} }, "", "b was holding up writes, because of a slow disk"},
 		{func(a, _, _ *Node) { a.Progress.Takeover = &Takeover{From: "removed"} }, "", "All is well"},
-		{func(a, _, _ *Node) { a.Progress.Slow = true }, "", "its link to the database or its CPU is slow"},
+		{func(a, _, _ *Node) { a.Progress.Slow = true }, "", "All is well"},
+		{func(a, b, _ *Node) { a.Progress.Slow, b.Progress.Fast = true, true }, "", "its link to the database or its CPU is slow"},
 		{func(a, _, _ *Node) { a.Progress.Handover = &duty.Handover{Stuck: []duty.Kind{duty.Snapshots}, At: now} }, "", "progress with snapshots."},
 		{func(a, b, c *Node) {
 			a.State, a.Cause, b.Continuous, c.Continuous = Down, causeSlowHandshake, &Continuous{}, &Continuous{}

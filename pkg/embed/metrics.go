@@ -115,6 +115,7 @@ type commitMetrics struct {
 
 func newCommitMetrics() *commitMetrics {
 	return &commitMetrics{
+		recent: latency.Meter{Window: time.Minute},
 		requests: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "keelson", Subsystem: "commit", Name: "requests",
 			Help: "Number of requests committed together in one batch.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),

@@ -9,13 +9,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/server"
 )
 
+// fastWrite is less than any hold of the write lock that counts as slow.
+const fastWrite = 50 * time.Millisecond
+
 // progress returns how well this server works, for status, /readyz and the metrics.
 func (b *backend) progress() (p health.Progress) {
 	awaited := "the database or the link to it"
 	if n, ok := b.node.(hasPeers); ok {
 		p, awaited = n.Vitals(), "its disk or for a majority of the nodes"
 	} else if role, ok := b.newest().instanceRole(); ok {
+		writes := b.commits.recent.Read(time.Now())
 		p.Slow = role.Slow()
+		p.Fast = !p.Slow && writes.Peak > 0 && writes.Least > 0 && writes.Least < fastWrite
 	} else if b.set.place.Directory() != "" {
 		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"
 	}

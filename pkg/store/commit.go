@@ -86,7 +86,7 @@ func (s *Store) Pending() time.Duration { return s.queue.committing.Read(time.No
 // group is the requests of one batch, across the attempts to commit it.
 type group struct {
 	requests []*request
-	isolated bool // it is part of a rejected batch, so no requests join it
+	closed   bool // no requests join it: it is part of a rejected batch, or has had a turn
 	trace    *batchTrace
 	diskFull bool // at the last evaluation
 
@@ -99,7 +99,7 @@ type group struct {
 // state and answers everyone. An error is final.
 func (s *Store) commit(ctx context.Context, g *group) error {
 	g.fence, g.trace = -1, newBatchTrace(g.requests)
-	inTurn := s.opt.AppendInTurn != nil && s.contention.high()
+	inTurn := s.opt.AppendInTurn != nil && s.contention.queues()
 	rebased := s.rebases() && len(g.requests) <= rebase.MaxRecords && s.contention.rebasing.try()
 	for idle, lost := 0, 0; ; rebased = false {
 		base, attempt, start := s.current().position, s.attempt, time.Now()
@@ -150,10 +150,10 @@ const maxRetries = 10
 // commitHalves bisects a rejected batch, so that only the requests that cause this fail.
 func (s *Store) commitHalves(ctx context.Context, requests []*request) error {
 	first, second := requests[:len(requests)/2], requests[len(requests)/2:]
-	if err := s.commit(ctx, &group{requests: first, isolated: true}); err != nil {
+	if err := s.commit(ctx, &group{requests: first, closed: true}); err != nil {
 		return s.failBatch(second, err)
 	}
-	return s.commit(ctx, &group{requests: second, isolated: true})
+	return s.commit(ctx, &group{requests: second, closed: true})
 }
 
 // attempt commits g on the assumption that no other instance has written.
@@ -172,7 +172,9 @@ func (s *Store) appendEvaluated(ctx context.Context, ev *evaluation, g *group) e
 			return s.checkFence(ctx, ev, g)
 		}
 		batch, start := ev.batch(), time.Now()
-		return s.outcome(ctx, g, batch, start, s.log.Append(ctx, batch))
+		err := s.log.Append(ctx, batch)
+		s.contention.commit = time.Since(start)
+		return s.outcome(ctx, g, batch, start, err)
 	})
 }
 

@@ -9,6 +9,9 @@ type contention struct {
 	until   time.Time // a plain append would lose until then
 	recent  time.Time // another instance's batch before this time follows closely on the last one
 
+	commit    time.Duration // how long the last batch took once it was evaluated
+	roundTrip time.Duration // the quickest read of the log; 0 before the first
+
 	rebasing, lingering backoff
 }
 
@@ -16,6 +19,22 @@ type contention struct {
 func (c *contention) shared() bool { return time.Since(c.foreign) < 30*time.Second }
 
 func (c *contention) high() bool { return time.Now().Before(c.until) }
+
+// slowCommit is the least time of a batch that counts as slow.
+const slowCommit = 50 * time.Millisecond
+
+// slow reports whether commits take much longer than round trips. A turn is then the fastest way to append, because
+// it takes along all requests that arrive while it queues. After a rebase, they would queue for another round.
+func (c *contention) slow() bool { return c.commit > max(slowCommit, 4*c.roundTrip) }
+
+// queues reports whether a batch that is not rebased should begin with a turn.
+func (c *contention) queues() bool { return c.high() || c.slow() && c.shared() }
+
+func (c *contention) read(took time.Duration) {
+	if c.roundTrip == 0 || took < c.roundTrip {
+		c.roundTrip = took
+	}
+}
 
 // followed records that a read of the log, begun at start, has found batches.
 func (c *contention) followed(batches int, start time.Time) {
@@ -65,11 +84,21 @@ const maxLinger = 5 * time.Millisecond
 // two groups of busy clients would alternate, and each write would take two round trips.
 func (s *Store) linger(expected int, took time.Duration) {
 	switch {
+	case s.opt.AppendInTurn != nil && s.contention.slow():
+		s.awaitStragglers()
 	case expected <= 2:
 	case s.opt.Forwarded && took >= maxLinger:
 		// Clients of other nodes return a round trip later, so they never all arrive.
 		s.queue.await(expected, min(took/8, maxLinger))
 	case s.rebases() && s.contention.lingering.try():
 		s.contention.lingering.note(s.queue.await(expected, min(took/2, maxLinger)))
+	}
+}
+
+// awaitStragglers precedes a slow commit to a shared database. The end of the previous one has released its clients
+// and its server's housekeeping. Whatever they send at once can share this commit's fsync.
+func (s *Store) awaitStragglers() {
+	if s.contention.slow() {
+		time.Sleep(min(s.contention.commit/16, 100*time.Millisecond))
 	}
 }

@@ -48,6 +48,9 @@ const tailRecords = 1000
 func (s *Store) readTail(ctx context.Context) (found bool, err error) {
 	start := time.Now()
 	batches, err := s.log.Tail(ctx, s.current().position, tailRecords)
+	if err == nil {
+		s.contention.read(time.Since(start))
+	}
 	if errors.Is(err, eventlog.ErrCompacted) {
 		return false, fmt.Errorf("%w: compaction has deleted records that this store has not read yet: %w", eventlog.ErrFailed, err)
 	}

@@ -16,7 +16,9 @@ import (
 )
 
 // rebases reports whether batches should be rebased. A plain append is cheaper for a lone writer.
-func (s *Store) rebases() bool { return s.opt.AppendRebased != nil && s.contention.shared() }
+func (s *Store) rebases() bool {
+	return s.opt.AppendRebased != nil && s.contention.shared() && !s.contention.slow()
+}
 
 var errMoved = errors.New("the batch was stored after others")
 
@@ -37,6 +39,7 @@ func (s *Store) attemptRebased(ctx context.Context, g *group) error {
 	err := s.publishAfter(ctx, ev, g.requests, func() (err error) {
 		batch, start := ev.batch(), time.Now()
 		stored, err = s.opt.AppendRebased(ctx, batch, *ev.terms)
+		s.contention.commit = time.Since(start)
 		if isUnknown(err) {
 			stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
 		}

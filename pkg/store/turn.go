@@ -13,6 +13,7 @@ import (
 func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 	var others, own *evaluation
 	var batch *eventlog.Batch
+	var built time.Time
 	start := time.Now()
 	g.trace.begin("catch_up")
 	err := s.opt.AppendInTurn(ctx, s.current().position, func(missed []eventlog.Batch) (_ *eventlog.Batch, err error) {
@@ -20,17 +21,19 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 			return nil, err
 		}
 		own = s.newEvaluation(&others.state, others.value)
-		if !g.isolated && time.Since(start) < maxExtendWait {
+		if !g.closed {
 			s.extend(g)
 		}
+		g.closed = true // if the turn fails, a slow link sends these values ahead, and must not start over for others
 		// The callers read missing values: waiting instances may occupy all connections of a pooler.
 		if err := s.evaluate(ctx, own, g, 0); err != nil {
 			return nil, err
 		}
-		batch = own.batch()
+		batch, built = own.batch(), time.Now()
 		return batch, nil
 	})
 	if batch != nil && len(batch.Records) > 0 {
+		s.contention.commit = time.Since(built)
 		err = s.outcome(ctx, g, batch, start, err)
 	}
 	if err != nil {
@@ -51,11 +54,9 @@ func (s *Store) publishBoth(ctx context.Context, others, own *evaluation, reques
 	})
 }
 
-// maxExtendWait keeps a slow link from starting over: it has spent the wait on sending the group's values.
-const maxExtendWait = time.Second
-
 // extend adds the requests that have arrived while g waited, and spares them a whole round.
 func (s *Store) extend(g *group) {
+	s.awaitStragglers()
 	if more, _ := s.queue.take(); len(more) > 0 { // commitLoop gets the error again
 		g.requests = append(g.requests, more...)
 		g.fence, g.trace = -1, newBatchTrace(g.requests)

@@ -70,7 +70,7 @@ type Instance interface {
 	Role
 	// Lag is how long this server has been unable to catch up with the log.
 	Lag() time.Duration
-	// Slow reports whether its link or its CPU has recently held up its writes.
+	// Slow reports whether its writes have recently been slow to arrive or to evaluate. The database may be the cause.
 	Slow() bool
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -60,12 +61,14 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 		if err != nil {
 			return err
 		}
-		if err = l.awaitLull(ctx, a); err == nil {
-			began := time.Now()
-			err = l.compareAndAppend(ctx, a)
-			if errors.Is(err, eventlog.ErrStale) || err == nil && time.Since(began) < transferTime { // a slow commit is not the link's fault
-				l.noteTransfer(a.Bytes, 0, began)
-			}
+		if turnsWork := l.pace.Now().Held > 0; turnsWork && l.Others.Load() && l.exceedsBudget(a, nil) {
+			l.keepForStaging(a)
+			return errNoTurn // a slow upload would lose to any other write
+		}
+		began := time.Now()
+		err = l.compareAndAppend(ctx, a)
+		if errors.Is(err, eventlog.ErrStale) || err == nil && time.Since(began) < pace.TransferTime { // a slow commit is not the link's fault
+			l.pace.Transferred(a.Bytes, 0, began)
 		}
 		if errors.Is(err, eventlog.ErrStale) {
 			l.keepForStaging(a)
@@ -85,6 +88,7 @@ func IsCommitter(ctx context.Context) bool { return ctx.Value(committerKey{}) !=
 
 // write runs fn, which appends, and reports its result.
 func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
+	defer l.Gap.Begin()()
 	ctx = asCommitter(ctx)
 	err := l.Ready(ctx)
 	if err == nil {
@@ -203,6 +207,8 @@ func (l *Log) appendTimeout(a *Append) time.Duration {
 
 // sendOn sends a once.
 func (l *Log) sendOn(ctx context.Context, c Conn, a *Append) (total int64, err error) {
+	ctx, cancel := l.grace.Overtime(ctx, l.Monitor.connections.Load())
+	defer cancel()
 	send := func() (err error) {
 		total, err = c.Append(ctx, a)
 		return err

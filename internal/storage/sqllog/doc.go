@@ -44,10 +44,11 @@
 // A plain append arrives whole before it takes the lock. In a turn or a rebase, the database waits for the
 // instance while it has the lock. Three rules bound what that costs the others, whatever the cause:
 //
-//   - A holder that keeps the database waiting for a second or two loses its session (liveness.go).
+//   - A holder that keeps the database waiting for a second or two loses its session (liveness.go). A
+//     request that changes hundreds of keys gets 10 s at its second attempt.
 //   - A holder transfers only what its link has been carrying in 250 ms. It reads the rest, and stages its
 //     values in the session, before it queues (stage.go).
-//   - An instance whose holds are slow rests between them, and leaves the lock free most of the time (pace.go).
+//   - After two slow holds in a row, an instance lets the others go first (package pace).
 //
 // # An unknown commit
 //
@@ -93,4 +94,5 @@
 //
 // Every call retries until Config.Timeout, across lost connections and server restarts, and
 // then returns ErrUnavailable. Append retries only if the batch was certainly not appended.
+// While commits are slow, package patience gives the committer more time.
 package sqllog

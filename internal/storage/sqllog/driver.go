@@ -7,6 +7,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -19,10 +20,11 @@ type Config struct {
 	Errors  Errors
 	Commits Commits
 	SQL     SQL
+	Gap     *patience.Gap // nil unless reports and claims commit without waiting
 
 	Database string // names the database in errors; contains no secret
 	Logger   *logrus.Entry
-	Timeout  time.Duration // of a call, including retries; DefaultTimeout if 0
+	Timeout  time.Duration // of a call, including retries; if 0, DefaultTimeout and a patience.Grace
 
 	Conns      int // size of the pool; at least MinConns
 	ScanStarts int // how many Scans may be in Pool.HoldCompaction at once

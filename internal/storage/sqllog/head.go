@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -53,9 +52,6 @@ func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval
 }
 
 func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
-	if l.staging.Load() {
-		jobs.Sleep(ctx, transferTime)
-	}
 	if l.Others.Load() { // waiting for periodic work would delay their writes
 		return l.Head(ctx)
 	}
@@ -96,6 +92,7 @@ func (l *Log) checkHead(ctx context.Context, c Conn) (h Head, err error) {
 	if err != nil {
 		return h, err
 	}
+	l.grace.Heard(c.Serial())
 	return h, l.failIfLost(seen.Lost(h.Place, h.Epoch))
 }
 

@@ -94,7 +94,7 @@ func (l *Log) suspectLocks() {
 // endDeadSessions calls Pool.EndDeadSessions unless that was done within interval.
 func (l *Log) endDeadSessions(ctx context.Context, interval time.Duration) {
 	l.mu.Lock()
-	due := time.Since(l.swept) >= interval && !l.staging.Load()
+	due := time.Since(l.swept) >= interval
 	if due {
 		l.swept = time.Now()
 	}

@@ -1,7 +1,6 @@
 package sqllog
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/pace"
+	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -74,7 +75,6 @@ type Log struct {
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
 	unsent    atomic.Pointer[unsent]        // for the next turn
-	staging   atomic.Bool                   // a slow upload needs the link, so polls and sweeps hold back
 	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
@@ -86,6 +86,8 @@ type Log struct {
 	refused    atomic.Pointer[refusedConnection]
 	retried    atomic.Pointer[failedAttempt] // the latest one
 	failedRead atomic.Pointer[failedAttempt] // see noteRead
+	grace      *patience.Grace               // for the committer; nil if Config.Timeout was set
+	pace       *pace.Tracker
 	presence   presence
 	loadedName string // the name of the data; set by Load
 	tablesID   int64  // the result of SQL.TablesID; set by Load and Resume
@@ -93,7 +95,6 @@ type Log struct {
 	mu      sync.Mutex
 	seen    sharedlog.Past    // mu
 	swept   time.Time         // mu; when endDeadSessions last ran
-	pace    pace              // mu
 	polled  eventlog.Position // mu; the head at the last query
 	target  target            // mu
 	guard   int64             // mu
@@ -103,16 +104,18 @@ type Log struct {
 
 // New returns a Log. It does not use the database yet.
 func New(cfg Config) *Log {
-	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
 	l := &Log{
 		Life: sharedlog.NewLife(cfg.Logger), Status: sharedlog.NewStatus(), Config: cfg,
 		Instance:   rand.Text(),
-		pace:       pace{up: unlimited, down: unlimited},
+		pace:       pace.NewTracker(),
 		readers:    make(chan struct{}, cfg.Conns-reservedConns),
 		scans:      make(chan struct{}, MaxScans),
 		scanStarts: make(chan struct{}, cfg.ScanStarts),
 		periodic:   make(chan struct{}, 1),
 		reportNow:  make(chan struct{}, 1),
+	}
+	if l.Timeout == 0 {
+		l.Timeout, l.grace = DefaultTimeout, patience.NewGrace(l.Answers)
 	}
 	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
 	l.Hosts.Log, l.Hosts.Logger = l, l.Logger
@@ -136,8 +139,19 @@ func (l *Log) QueryRow(ctx context.Context, sql string, args ...any) Row {
 	})
 }
 
-// Retry runs fn until it succeeds, fails permanently, or the timeout expires.
+// Retry runs fn until it succeeds, fails permanently, or the timeout expires. The committer may get extra time.
 func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
+	if !IsCommitter(ctx) {
+		return l.retry(ctx, timeout, fn)
+	}
+	err := l.grace.Call(ctx, timeout, func(ctx context.Context, timeout time.Duration) error { return l.retry(ctx, timeout, fn) })
+	if errors.Is(err, patience.ErrSilent) {
+		return l.Unavailable(err)
+	}
+	return err
+}
+
+func (l *Log) retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	defer l.watchLocks()()
 	err := sharedlog.Try(ctx, timeout, l.Check, fn, func(err error) bool {
 		class := l.Errors.Class(err)

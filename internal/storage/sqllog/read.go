@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -14,6 +15,7 @@ import (
 // Tail implements eventlog.Log. It returns fewer batches than requested if they have
 // several megabytes.
 func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
+	defer l.Gap.Begin()()
 	ctx = asCommitter(ctx)
 	if err := l.AcquireReader(ctx); err != nil {
 		return nil, err
@@ -77,17 +79,24 @@ func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Pag
 // would time out on the same page forever.
 func (l *Log) readUnlocked(ctx context.Context, c Conn, t *sharedlog.Tail) (*sharedlog.Page, bool, error) {
 	began := time.Now()
-	p, provisional, err := c.Tail(ctx, PageQuery{Tail: t, bytes: l.currentPace().down * budget(time.Second/transferTime)})
+	p, provisional, err := c.Tail(ctx, PageQuery{Tail: t, bytes: l.pace.Now().Down * pace.Budget(time.Second/pace.TransferTime)})
 	if p != nil {
-		l.noteTransfer(0, rowBytes(p.Rows), began)
+		l.pace.Transferred(0, rowBytes(p.Rows), began)
 	}
 	return p, provisional, err
+}
+
+func rowBytes(rows []eventlog.Row) (bytes int64) {
+	for i := range rows {
+		bytes += RowOverhead + rows[i].Bytes()
+	}
+	return bytes
 }
 
 // PageQuery asks for the next page of a Tail.
 type PageQuery struct {
 	*sharedlog.Tail
-	bytes  budget
+	bytes  pace.Budget
 	strict bool // omit the record that exceeds bytes, even if it is the first
 }
 
@@ -98,7 +107,7 @@ func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any)
 	var r eventlog.Row
 	rows, bytes := min(t.Rows(), int(t.bytes/RowOverhead)), min(int64(t.bytes), eventlog.ReadBytes)
 	err = q.Each(ctx, sql, []any{int64(t.After), from, rows, t.strict, bytes}, []any{
-		&p.Head, &p.Newest, &p.Epoch, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
+		&p.Head, &p.Newest, &p.Epoch, &p.Guard, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
 	}, func() error {
 		if seq != nil {
 			r.Seq = *seq

@@ -32,18 +32,17 @@ func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms re
 		if err != nil {
 			return err
 		}
-		// A rebase does not wait for this instance's CPU or for a round trip, so slow turns say little about it.
-		rests := l.currentPace().slowRebase && !l.awaitShare(ctx)
-		if rests || l.exceedsBudget(a, nil) {
+		if l.exceedsBudget(a, nil) {
 			l.keepForStaging(a)
 			return errNotRebased
 		}
-		terms.Headroom = min(terms.Headroom, int64(l.currentPace().down))
+		terms.Headroom = min(terms.Headroom, int64(l.pace.Now().Down))
 		a.Rebase = &Rebase{Terms: terms, Headers: rebase.NewHeaders(batch, a.Rows), Past: past}
 		if a.Rebase.Headers == nil {
 			return errNotRebased
 		}
-		a.Hold = &Hold{began: time.Now(), sent: a.Bytes, rebase: true}
+		l.pace.Rest(ctx)
+		a.Hold = &Hold{Began: time.Now(), Sent: a.Bytes}
 		total, err := l.send(ctx, a)
 		l.noteHold(a.Hold, err)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 var _ duty.Instance = roster{}
@@ -16,6 +17,7 @@ const notePrefix = "duty/"
 
 func (r roster) Held() bool                { return r.log.Leading() }
 func (r roster) Lag() time.Duration        { return r.log.lag() }
+func (r roster) Slow() bool                { return time.Since(r.log.pace.Now().Slow) < time.Minute }
 func (r roster) Resign()                   { r.log.resigning.Store(true) }
 func (r roster) StandBack(until time.Time) { r.log.standsBack.Store(&until) }
 
@@ -24,6 +26,7 @@ func (r roster) Post(ctx context.Context, n duty.Note) error {
 	if err != nil || !r.log.Others.Load() {
 		return err
 	}
+	r.log.Gap.Await(ctx, driver.PublishDelay/2)
 	return r.with(ctx, func(c Conn) error { return c.Exec(ctx, r.sql.Put, notePrefix+r.log.Instance, note) })
 }
 

@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
@@ -228,8 +229,72 @@ func TestSlowHolderIsReported(t *testing.T) {
 			t.Error("a new instance is slow")
 		}
 		testaid.Eventually(t, "it knows that it is slow", func() bool {
-			_ = putInTurn(t.Context(), log, 0, "k", func() { time.Sleep(800 * time.Millisecond) }) // it may have to rest
+			_ = putInTurn(t.Context(), log, 0, "k", func() { time.Sleep(800 * time.Millisecond) }) // a busy machine may cut it short
 			return self.Slow()
 		})
+	})
+}
+
+// TestLargeRequest: one revision takes longer to send than a turn lasts, while another instance keeps writing.
+func TestLargeRequest(t *testing.T) {
+	tier.Full(t)
+	eachDeployment(t, func(t *testing.T, d database) {
+		t.Parallel()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		busy := d.startDistant(t, func() {})
+		slow := d.startDistant(t, func() { _ = busy.put(ctx, "busy", 1) })
+		const keys = 600
+		var fill pb.TxnRequest
+		for i := range keys {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "event/%0400d", i)}
+			fill.Success = append(fill.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		_, err := busy.store.Txn(ctx, &fill)
+		testaid.Must(t, err)
+		testaid.Must(t, slow.store.Fence(ctx))
+		slow.link.throttle(100*time.Millisecond, func() {}) // 3 to 4 s for the keys
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		defer cancel()
+		writing.Go(func() {
+			for jobs.Sleep(ctx, 200*time.Millisecond) {
+				_ = busy.put(ctx, "busy", 1) // it may time out behind the large request
+			}
+		})
+		resp, err := slow.store.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("event/"), RangeEnd: []byte("event0")})
+		if err != nil || resp.Deleted != keys {
+			t.Errorf("%d keys were deleted: %v", resp.GetDeleted(), err)
+		}
+	})
+}
+
+// TestLongQueue: after one call has timed out behind slow commits, the next ones keep their place for longer.
+func TestLongQueue(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	eachDatabase(t, func(t *testing.T, d database) {
+		t.Parallel()
+		var log eventlog.Log
+		retryUntil(t, func() (err error) { // with the default timeout
+			if d.pg != nil {
+				log, err = postgres.Open(t.Context(), postgres.Options{URL: d.url(d.name), Logger: sharedtest.Quiet()})
+			} else {
+				log, err = mysql.Open(t.Context(), mysql.Options{URL: d.url(d.name), Logger: sharedtest.Quiet()})
+			}
+			return err
+		})
+		defer log.Close()
+		sharedtest.Load(t, log)
+		tx, err := d.admin.Begin()
+		testaid.Must(t, err)
+		defer func() { _ = tx.Rollback() }()
+		_, err = tx.Exec(d.expand(pick(d, "UPDATE NAME.head SET fence = fence + 1", "UPDATE NAME.keelson_log SET fence = fence + 1 WHERE seq = 0")))
+		testaid.Must(t, err)
+		if err := putInTurn(t.Context(), log, 0, "first", nil); !errors.Is(err, driver.ErrUnavailable) {
+			t.Fatalf("the first call: %v", err)
+		}
+		defer time.AfterFunc(7*time.Second, func() { _ = tx.Commit() }).Stop() // the turn shows a failure
+		testaid.Must(t, putInTurn(t.Context(), log, 0, "second", nil))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -17,6 +18,8 @@ const (
 	TurnSilence = time.Second
 	// MaxSilence keeps the pause of the other instances below 3 s.
 	MaxSilence = 2 * time.Second
+	// largeSilence is for a large request that did not get through in time. It cannot be split or staged.
+	largeSilence = 10 * time.Second
 
 	// maxTurnLag is how many batches an instance may be behind if they take several pages. It
 	// catches up further before it makes others wait.
@@ -26,6 +29,14 @@ const (
 // errNoTurn leaves everything unusual to Tail and Append. They can explain and handle it, which
 // takes more connections or the head's lock.
 var errNoTurn = fmt.Errorf("%w: the turn was given up", eventlog.ErrStale)
+
+// Hold is a turn or a rebase, during which the database may wait for this instance.
+type Hold = pace.Hold
+
+// noteHold records a hold that has ended with err.
+func (l *Log) noteHold(h *Hold, err error) {
+	l.pace.Held(h, err != nil && !IsFinal(err, eventlog.ErrRejected) || errors.Is(err, eventlog.ErrUnknown))
+}
 
 // turn is one call of AppendInTurn.
 type turn struct {
@@ -38,6 +49,7 @@ type turn struct {
 	past        sharedlog.Past // when the turn began
 	missed      []eventlog.Batch
 	head        sharedlog.Place
+	guard       int64 // another instance may have raised it while this one queued
 	provisional bool
 
 	built   bool
@@ -55,10 +67,8 @@ func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build f
 		if l.unsent.Load() != nil { // the upload gets as long as a plain append
 			timeout += l.Timeout
 		}
+		l.pace.Rest(ctx)
 		err := l.Retry(ctx, timeout, func(waiting context.Context) error {
-			if !l.awaitShare(waiting) {
-				return errNoTurn
-			}
 			result = l.Pool.With(waiting, func(c Conn) error { return l.runTurn(ctx, waiting, c, t) })
 			if t.built {
 				return nil
@@ -90,7 +100,7 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 		return err
 	}
 	err := l.prepareTurn(waiting, c, t)
-	t.hold.began = time.Now()
+	t.hold.Began = time.Now()
 	if err == nil {
 		err = l.holdTurn(ctx, waiting, c, t)
 	}
@@ -114,11 +124,12 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
 	t.hold, t.past = &Hold{Silence: TurnSilence}, l.Seen()
 	t.missed, t.head = nil, t.past.Seen
-	if l.currentPace().wasCut {
+	wasCut := l.pace.Now().WasCut // if a download was the cause, this one measures it
+	if wasCut {
 		t.hold.Silence = MaxSilence
 	}
 	t.staged, err = l.stage(ctx, c, t.hold)
-	if err != nil || t.staged == nil {
+	if err != nil || t.staged == nil && !wasCut {
 		return err
 	}
 	_, err = l.readMore(ctx, t, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
@@ -142,30 +153,32 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 	if err != nil {
 		return err
 	}
-	t.encoded = a
+	t.encoded, a.Hold, a.Guard = a, t.hold, max(a.Guard, t.guard)
 	if l.exceedsBudget(a, t.staged) {
 		return errNoTurn
 	}
-	a.Hold, t.sent = t.hold, true
+	t.sent = true
 	a.useStaged(t.staged)
-	sending, cancel := context.WithTimeout(ctx, l.appendTimeout(a))
-	defer cancel()
-	t.total, err = l.sendOn(sending, c, a)
-	return err
+	return l.grace.Call(ctx, l.appendTimeout(a), func(ctx context.Context, timeout time.Duration) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		t.total, err = l.sendOn(ctx, c, a)
+		return err
+	})
 }
 
 // readMissed begins the turn, and reads up to the head.
 func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
 	var first *sharedlog.Page
 	var locked time.Time
-	limit := l.currentPace().down
+	limit := l.pace.Now().Down
 	read := func(ctx context.Context, tail *sharedlog.Tail) (p *sharedlog.Page, err error) {
-		q := PageQuery{Tail: tail, bytes: limit - budget(t.hold.received), strict: limit < eventlog.ReadBytes}
+		q := PageQuery{Tail: tail, bytes: limit - pace.Budget(t.hold.Received), strict: limit < eventlog.ReadBytes}
 		switch {
 		case first == nil:
 			p, t.provisional, err = c.BeginTurn(ctx, t.hold, q)
 			first, locked = p, time.Now()
-		case first.Head-t.after > maxTurnLag, q.bytes < minBudget, time.Since(locked) > TurnSilence:
+		case first.Head-t.after > maxTurnLag, q.bytes < pace.MinBudget, time.Since(locked) > TurnSilence:
 			return nil, errNoTurn
 		default:
 			p, _, err = c.Tail(ctx, q)
@@ -173,7 +186,7 @@ func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
 		if err != nil {
 			return nil, err
 		}
-		t.hold.received += rowBytes(p.Rows)
+		t.hold.Received += rowBytes(p.Rows)
 		if q.strict && len(p.Rows) == 0 && tail.After < p.Head {
 			return nil, errNoTurn
 		}
@@ -185,9 +198,10 @@ func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
 			return err
 		}
 	}
-	if t.head.Position != first.Head || t.past.Lost(t.head, first.Epoch) != nil {
+	if t.head.Position != first.Head || t.past.Lost(t.head, first.Epoch) != nil || first.Guard&Retired != 0 {
 		return errNoTurn
 	}
+	t.guard = first.Guard
 	return nil
 }
 

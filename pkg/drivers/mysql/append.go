@@ -66,7 +66,7 @@ func (c conn) sendParts(ctx context.Context, a *sqllog.Append, parts []part) err
 	}
 	switch {
 	case a.Hold == nil && len(parts) == 1:
-		return asRefused(c.Exec(ctx, first, args...))
+		return c.queueing(ctx, func() error { return asRefused(c.Exec(ctx, first, args...)) })
 	case a.Hold == nil && !c.l.core.Others.Load(): // nobody waits, and a part may take seconds
 		return c.Transaction(ctx, all)
 	case a.Hold == nil:

@@ -42,4 +42,6 @@ func (c conn) showsEarly(noBinlog bool) bool {
 	return noBinlog && !server.galera || server.semiSync
 }
 
-func (c conn) RaiseGuard(ctx context.Context) (int64, error) { return 0, c.Exec(ctx, updateGuard) }
+func (c conn) RaiseGuard(ctx context.Context) (int64, error) {
+	return 0, c.queueing(ctx, func() error { return c.Exec(ctx, updateGuard) })
+}

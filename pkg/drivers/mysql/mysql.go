@@ -25,7 +25,7 @@ type Options struct {
 	URL string
 
 	// Timeout is how long a call may wait for the database, including retries:
-	// DefaultTimeout if 0.
+	// DefaultTimeout if 0. Only then do writes get more time while commits are slow.
 	Timeout time.Duration
 
 	// Logger is logrus's standard logger if nil.

@@ -45,7 +45,8 @@ var (
 	// selectTail returns at least one row, with the state of the log and, if it still
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
-	selectTail = "SELECT h.position, h.newest, h.epoch, k.floor, (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0," +
+	selectTail = "SELECT h.position, h.newest, h.epoch, h.fence, k.floor," +
+		" (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
 		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding + IF(?, q.bytes, 0) < ?" +

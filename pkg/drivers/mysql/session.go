@@ -64,7 +64,7 @@ var variables = []variable{
 	{name: "group_concat_max_len", value: "1048576"},        // advice must not be cut off
 	{name: "alter_algorithm", value: "DEFAULT"},
 
-	{name: "innodb_lock_wait_timeout", value: "3"}, // less than the time of a call
+	{name: "innodb_lock_wait_timeout", value: seconds(lockWait)},
 	{name: "lock_wait_timeout", value: "3"},
 	{name: "max_statement_time", value: "0"}, // a backup lasts as long as its other end needs
 	{name: "max_execution_time", value: "0"},

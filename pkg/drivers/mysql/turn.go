@@ -24,6 +24,40 @@ func limitSilence(idle, unread time.Duration) string {
 // restoreSilence returns to silenceLimits.
 func restoreSilence() string { return limitSilence(heartbeat.Limit(), heartbeat.ReaderLimit()) }
 
+// lockWait is the session's innodb_lock_wait_timeout. It ends a wait with a certain outcome, before the call times out.
+const lockWait = 3 * time.Second
+
+// lockWaitOf adds the extra time that a call gets while commits are slow. Otherwise the call would go to the back of the
+// queue again and again.
+func (c conn) lockWaitOf(ctx context.Context) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return lockWait
+	}
+	return lockWait + max(0, time.Until(deadline)-c.l.core.Timeout).Truncate(time.Second)
+}
+
+func assignLockWait(limit time.Duration) string {
+	return "SESSION innodb_lock_wait_timeout = " + seconds(limit)
+}
+
+// queueing applies lockWaitOf to fn, which locks the head outside a hold.
+func (c conn) queueing(ctx context.Context, fn func() error) error {
+	limit := c.lockWaitOf(ctx)
+	if limit == lockWait || !sqllog.IsCommitter(ctx) {
+		return fn()
+	}
+	if err := c.Exec(ctx, "SET "+assignLockWait(limit)); err != nil {
+		return &uncommittedError{err}
+	}
+	defer func() {
+		if c.Exec(ctx, "SET "+assignLockWait(lockWait)) != nil {
+			_ = c.my.Raw(func(any) error { return driver.ErrBadConn })
+		}
+	}()
+	return fn()
+}
+
 // pipelines reports whether statements may share a round trip. Galera aborts transactions at
 // any moment, and reports that with the next command.
 func (c conn) pipelines() bool { return !serverOf(c.my).galera }
@@ -38,7 +72,7 @@ func (c conn) execTogether(ctx context.Context, statements ...string) error {
 
 func (c conn) Exclusively(ctx context.Context, fn func() error) error {
 	h := &sqllog.Hold{Silence: sqllog.MaxSilence}
-	err := c.execTogether(ctx, c.beginHold(h)...)
+	err := c.execTogether(ctx, c.beginHold(ctx, h)...)
 	if err == nil {
 		c.l.holding.Store(true)
 		err = fn()
@@ -79,12 +113,12 @@ func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error 
 }
 
 // beginHold returns the statements that lock the head.
-func (c conn) beginHold(h *sqllog.Hold) (statements []string) {
+func (c conn) beginHold(ctx context.Context, h *sqllog.Hold) (statements []string) {
 	if h.Staged == 0 {
 		statements = append(statements, "START TRANSACTION")
 	}
-	statements = append(statements, limitSilence(h.Silence, h.Silence), holdHead)
-	if c.pipelines() {
+	statements = append(statements, limitSilence(h.Silence, h.Silence)+", "+assignLockWait(c.lockWaitOf(ctx)), holdHead)
+	if c.pipelines() && !h.Large { // other instances end a marked session earlier
 		statements = append(statements, markHolder)
 	}
 	return statements
@@ -92,7 +126,7 @@ func (c conn) beginHold(h *sqllog.Hold) (statements []string) {
 
 func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
 	defer c.l.holding.Store(true)
-	begin := c.beginHold(h)
+	begin := c.beginHold(ctx, h)
 	if c.pipelines() && t.After == t.Past.Given.Position { // else the first seq must be looked up under the lock
 		return c.tail(ctx, t, strings.Join(append(begin, selectTail), "; "))
 	}
@@ -105,7 +139,7 @@ func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery)
 
 // restoreSession undoes the settings of h, and frees its staged values.
 func restoreSession(h *sqllog.Hold) string {
-	assignments := []string{restoreSilence()}
+	assignments := []string{restoreSilence(), assignLockWait(lockWait)}
 	for i := range int64(h.Staged) {
 		assignments = append(assignments, stagedVariable(i+1)+" = NULL")
 	}

@@ -74,7 +74,7 @@ func (c conn) appendAtBase(ctx context.Context, a *sqllog.Append) (total *int64,
 		query, args = appendStaged, append(args, a.Staged)
 	}
 	if a.Hold != nil {
-		err = c.queryRowAndCommit(ctx, query, args...).Scan(&total, nil, &a.Hold.Done)
+		err = c.queryRowAndCommit(ctx, a.Hold, query, args...).Scan(&total, nil, &a.Hold.Done)
 	} else {
 		err = c.QueryRow(ctx, query, args...).Scan(&total, nil, nil)
 	}

@@ -146,6 +146,7 @@ func (l *Log) handleNotification(payload string) (eventlog.Position, bool) {
 	if len(fields) < 2 || fields[1] == l.core.Instance {
 		return 0, false
 	}
+	l.core.Gap.Open()
 	number, err := strconv.ParseInt(fields[0], 10, 64)
 	position := eventlog.Position(number)
 	epoch := strconv.FormatInt(l.core.Seen().Epoch, 10)

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -28,7 +29,7 @@ type Options struct {
 	URL string
 
 	// Timeout is how long a call may wait for the database, including retries:
-	// DefaultTimeout if 0.
+	// DefaultTimeout if 0. Only then do writes get more time while commits are slow.
 	Timeout time.Duration
 
 	// Logger is logrus's standard logger if nil.
@@ -131,6 +132,7 @@ func newLog(set *settings, opt Options) *Log {
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
+		Gap:      new(patience.Gap),
 		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,

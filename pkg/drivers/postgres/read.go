@@ -14,7 +14,7 @@ const (
 	// It begins with seq $2, or with the first record of position $1 + 1
 	// if $2 is NULL. There is at least one row, with the state of the log and, if it
 	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
-	selectTail = `SELECT h.position, h.seq, h.epoch, k.floor,
+	selectTail = `SELECT h.position, h.seq, h.epoch, h.fence, k.floor,
 			(SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
 			(SELECT ` + replicated + `), r.seq, r.header, r.key, r.value, r.batch
 		FROM keelson.head h CROSS JOIN keelson.kept k LEFT JOIN (

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -48,6 +49,9 @@ func (c conn) Exclusively(ctx context.Context, fn func() error) error {
 }
 
 func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error {
+	if len(values) == 0 {
+		return nil
+	}
 	if _, err := c.pg.Exec(ctx, writeTx().BeginQuery); err != nil {
 		return err
 	}
@@ -90,11 +94,15 @@ func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
 	}
 }
 
-// queryRowAndCommit is QueryRow and COMMIT in one round trip.
-func (c conn) queryRowAndCommit(ctx context.Context, query string, args ...any) sqllog.Row {
+// queryRowAndCommit is QueryRow and COMMIT in one round trip, at the end of h.
+func (c conn) queryRowAndCommit(ctx context.Context, h *sqllog.Hold, query string, args ...any) sqllog.Row {
+	query = c.l.qualify(query)
+	if h.Large { // endDeadSessions gives an append without the mark heartbeat.Limit
+		query = strings.TrimPrefix(query, ownMark)
+	}
 	return sqllog.RowFunc(func(dest ...any) error {
 		var batch pgx.Batch
-		batch.Queue(c.l.qualify(query), args...).QueryRow(func(row pgx.Row) error { return row.Scan(dest...) })
+		batch.Queue(query, args...).QueryRow(func(row pgx.Row) error { return row.Scan(dest...) })
 		return c.sendAndCommit(ctx, &batch)
 	})
 }

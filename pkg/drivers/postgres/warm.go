@@ -27,8 +27,8 @@ const (
 	warmTerm     = time.Minute
 	warmInterval = time.Second
 
-	// patience is how many round trips the committer waits for a borrower.
-	patience = 4
+	// borrowerTrips is how many round trips the committer waits for a borrower.
+	borrowerTrips = 4
 )
 
 // warmPool is a pool from which the committer keeps one connection.
@@ -102,7 +102,7 @@ func (p *warmPool) awaitBorrower() {
 	p.mu.Unlock()
 	select {
 	case <-returned:
-	case <-time.After(min(patience*p.set.monitor.RoundTrip(), pingTimeout)):
+	case <-time.After(min(borrowerTrips*p.set.monitor.RoundTrip(), pingTimeout)):
 	}
 	p.mu.Lock()
 	if p.returned == returned {

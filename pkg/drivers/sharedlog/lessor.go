@@ -38,6 +38,9 @@ type Lead struct {
 
 	// Release frees the row at once. If it fails, the row is free after ClaimTerm.
 	Release func(ctx context.Context)
+
+	// Defer, if set, precedes each renewal, and may put it off by up to limit.
+	Defer func(ctx context.Context, limit time.Duration)
 }
 
 // Run calls run whenever this instance holds the row, until ctx ends. The context of run
@@ -79,6 +82,9 @@ func (l *Lead) lead(ctx context.Context, since time.Time, run func(context.Conte
 	term, end := context.WithCancel(term)
 	group.Go(func() error { return run(term) })
 	for pause(term, ClaimInterval) {
+		if l.Defer != nil {
+			l.Defer(term, renewDeadline-time.Since(since))
+		}
 		asked := time.Now()
 		held, err := l.claim(term, false)
 		if err == nil && held {

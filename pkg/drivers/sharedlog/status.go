@@ -36,5 +36,5 @@ func (s *Status) Leads() (bool, error) {
 // history.
 func (*Status) Reopens(cause error) bool { return !errors.Is(cause, eventlog.ErrCorrupt) }
 
-// GiveUp implements driver.Log: no call waits for longer than its timeout.
-func (*Status) GiveUp() {}
+// GiveUp implements driver.Log: a call outlasts its timeout only while the database counts as answering.
+func (s *Status) GiveUp() { s.answers.Set(false) }

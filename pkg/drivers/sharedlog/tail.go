@@ -16,6 +16,7 @@ type Page struct {
 	Head     eventlog.Position
 	Newest   int64 // seq
 	Epoch    int64
+	Guard    int64
 	Floor    int64  // records up to this seq may be deleted
 	Previous []byte // the id column of the batch at position After; nil if it is deleted
 	Rows     []eventlog.Row
