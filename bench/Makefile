@@ -159,6 +159,10 @@ gray: ## compare the pauses that one sick node causes, failovers, and three dist
 failovers: ## the part of gray that counts the writes which fail when the leader is lost (3 minutes)
 	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY) -rows crash,power-loss,freeze,stall,restart,move-leader
 
+.PHONY: slowdb
+slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (8 minutes)
+	$(BENCH_RUN) ./slowdb $(BENCH_FLAGS) -readme README.md
+
 .PHONY: witness
 witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)
 	cd ../test && go test -run '^$$' -bench Witness -benchtime 5x -timeout 30m ./cluster

@@ -26,16 +26,17 @@ const clients = 30
 
 // settings has the flags.
 type settings struct {
-	distances, database, dir, readme string
-	puts, idle, light                bool
-	rounds                           int
-	window                           time.Duration
+	distances, database, dir, readme, release string
+	puts, idle, light                         bool
+	rounds                                    int
+	window                                    time.Duration
 }
 
 func main() {
 	var s settings
 	flag.StringVar(&s.distances, "distances", "0.5ms,2ms,10ms", "round-trip `times` to the database, separated by commas")
 	flag.StringVar(&s.database, "database", "pg", "pg for PostgreSQL, or my for MariaDB")
+	flag.StringVar(&s.release, "release", "", "`commit` of keelson to compare with, instead of kine")
 	flag.BoolVar(&s.puts, "puts", false, "send plain puts instead of kube-apiserver's transactions")
 	flag.BoolVar(&s.idle, "idle", false, "give one of three servers only a write about every 20 ms, to see whether the others starve it")
 	flag.BoolVar(&s.light, "light", false, "send 5 and 50 writes a second, and bursts, instead of as many as possible")
@@ -90,6 +91,11 @@ func run(s settings) error {
 	if s.light {
 		layouts, name, table = []layout{layouts[0], layouts[len(layouts)-1]}, "light-", lightHeader()
 	}
+	if s.release != "" {
+		if layouts, err = besideRelease(layouts[1:], s.release); err != nil {
+			return err
+		}
+	}
 	fmt.Fprint(os.Stdout, table)
 	for text := range strings.SplitSeq(s.distances, ",") {
 		distance, err := time.ParseDuration(text)
@@ -107,6 +113,17 @@ func run(s settings) error {
 		}
 	}
 	return nil
+}
+
+// besideRelease puts a copy with the keelson of a commit before each layout.
+func besideRelease(layouts []layout, commit string) (all []layout, _ error) {
+	program, err := harness.BuildRelease(commit)
+	for _, l := range layouts {
+		release := layout{l.system, program, l.servers}
+		release.system.Name = commit
+		all = append(all, release, l)
+	}
+	return all, err
 }
 
 // compare measures the layouts in alternation, and returns their rows.

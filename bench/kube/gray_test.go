@@ -77,8 +77,11 @@ func startOnHealthyNode(t *testing.T, server *systems.Server, controllers bool) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	healthy, _ := server.NodeURLs(server.Nodes - 1)
-	args = slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--etcd-servers=") })
+	if server.Nodes > 0 { // on a shared database, it uses all servers
+		healthy, _ := server.NodeURLs(server.Nodes - 1)
+		args = slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--etcd-servers=") })
+		args = append(args, "--etcd-servers="+healthy)
+	}
 	ctx, exited := context.WithCancelCause(t.Context())
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
@@ -86,7 +89,7 @@ func startOnHealthyNode(t *testing.T, server *systems.Server, controllers bool) 
 		harness.Tool(t, program) // a build must not count as a slow start
 		running.Go(func() { exited(errors.Join(fmt.Errorf("%s has exited", program), a.run(ctx, "", program, args...))) })
 	}
-	start("kube-apiserver", append(args, "--etcd-servers="+healthy)...)
+	start("kube-apiserver", args...)
 	starting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if err := a.connect(starting); err != nil {

@@ -235,14 +235,15 @@ func PreviousBinary(t testing.TB) string {
 // ReleasedBinary returns the path of the keelson of a tag or commit, which is built once.
 func ReleasedBinary(t testing.TB, commit string) string {
 	t.Helper()
-	path, err := buildRelease(commit)
+	path, err := BuildRelease(commit)
 	if err != nil {
 		t.Fatalf("building keelson %s: %v", commit, err)
 	}
 	return path
 }
 
-func buildRelease(commit string) (string, error) {
+// BuildRelease is ReleasedBinary for programs.
+func BuildRelease(commit string) (string, error) {
 	const build = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
 		program="$1/keelson-$(git rev-parse "$0^{commit}")"
 		printf %s "$program"

@@ -246,7 +246,7 @@ func TestUnits(t *testing.T) {
 // The project's README quotes these tables, so an edit of the page must not drop one.
 func TestPublishedTables(t *testing.T) {
 	for name, tables := range map[string]string{
-		"README.md":  "edge single start reads tasks distant-pg postgres cluster backup",
+		"README.md":  "edge single start reads tasks distant-pg slow-database postgres cluster backup",
 		"results.md": "single start postgres cluster",
 	} {
 		page, err := os.ReadFile("../../" + name)

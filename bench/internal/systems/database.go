@@ -74,6 +74,12 @@ func (s *Server) startPostgres(dir string, files map[string]string, settings ...
 		return nil, err
 	}
 	db := &launch.Postgres{Server: s.database, Bin: bin, Data: "cluster", Superuser: postgresUser, Settings: settings}
+	s.pg = db
+	if s.slowDisk {
+		if err := replaceSyncs(db); err != nil {
+			return nil, err
+		}
+	}
 	for name, text := range files {
 		if err := db.WriteFile(name, text); err != nil {
 			return nil, err

@@ -23,9 +23,12 @@ type Fault struct {
 	Systems   []string      // the names of the systems on which it is played
 	Large     bool          // the sick node should write large objects
 	Steps     time.Duration // how long it takes until the fault is steady
+	Lasts     time.Duration // if it ends by itself
 
-	follower bool // the last node leads instead of the sick one, and the second node restarts
-	witness  bool // takes the place of the third node
+	follower bool          // the last node leads instead of the sick one, and the second node restarts
+	witness  bool          // takes the place of the third node
+	slowDisk bool          // see System.slowDisk
+	distance time.Duration // to the database
 	inject   injector
 }
 
@@ -83,9 +86,9 @@ func FindFault(name string) (Fault, error) {
 
 // Start starts a healthy system on which the fault can be played.
 func (f Fault) Start(ctx context.Context, system System, program, dir string) (*Server, error) {
-	system.isolated = true
+	system.isolated, system.slowDisk = true, f.slowDisk
 	if system.Nodes == 0 {
-		return system.Sharing(clusterNodes, 0).Start(ctx, program, dir, false)
+		return system.Sharing(clusterNodes, f.distance).Start(ctx, program, dir, false)
 	}
 	if f.witness {
 		share := filepath.Join(dir, "witness")

@@ -41,6 +41,7 @@ type Server struct {
 	dialed    atomic.Int64          // spreads the clients over the processes
 	gone      Usage                 // of the processes that KillNode has ended
 	database  *launch.Server        // or nil
+	pg        *launch.Postgres      // the same, if it is PostgreSQL
 	router    namespace             // connects the processes of an isolated system
 	closers   []func()              // release proxies, namespaces and the like after the processes have ended
 }

@@ -40,6 +40,7 @@ type System struct {
 	instances int           // that share a database, over which the clients are spread; 0 means 1
 	delay     time.Duration // added to each round trip to the database, or between nodes
 	syncDelay time.Duration // added to each sync
+	slowDisk  bool          // the time of the database's syncs can be set
 	isolated  bool          // each process has its own network, and logs to a pipe
 
 	program string

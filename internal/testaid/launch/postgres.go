@@ -51,6 +51,7 @@ type Postgres struct {
 	Data      string // the name of the data directory in Dir
 	Superuser string
 	Settings  []string // "name=value"
+	Env       []string // of its programs; nil inherits this process's
 
 	hasRun bool
 }
@@ -58,7 +59,7 @@ type Postgres struct {
 // Command returns a command that runs as the server's user, and ends with this process.
 func (p *Postgres) Command(path string, args ...string) *exec.Cmd {
 	cmd := exec.Command(path, args...)
-	cmd.Dir = p.dir
+	cmd.Dir, cmd.Env = p.dir, p.Env
 	cmd.SysProcAttr = EndWithParent(syscall.SIGQUIT)
 	cmd.SysProcAttr.Credential = p.credential
 	return cmd
