@@ -77,7 +77,8 @@ func TestSlowCommits(t *testing.T) {
 					for j, f := range stores {
 						clients.Go(func() {
 							began := time.Now()
-							if err := f.putWithin(t, 0, fmt.Sprint(i, "/", j)); err != nil || i > perCommit*settled && time.Since(began) > limit {
+							err := f.putWithin(t, 0, fmt.Sprint(i, "/", j))
+							if late := i > perCommit*settled && time.Since(began) > limit; err != nil || late {
 								t.Errorf("%d servers, commits of %v: %v after %v", servers, commit, err, time.Since(began))
 							}
 						})

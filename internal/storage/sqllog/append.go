@@ -67,8 +67,8 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 		}
 		began := time.Now()
 		err = l.compareAndAppend(ctx, a)
-		if errors.Is(err, eventlog.ErrStale) || err == nil && time.Since(began) < pace.TransferTime { // a slow commit is not the link's fault
-			l.pace.Transferred(a.Bytes, 0, began)
+		if errors.Is(err, eventlog.ErrStale) || err == nil && time.Since(began) < pace.TransferTime {
+			l.pace.Transferred(a.Bytes, 0, began) // a slow commit is not the link's fault
 		}
 		if errors.Is(err, eventlog.ErrStale) {
 			l.keepForStaging(a)

@@ -289,7 +289,7 @@ func TestLongQueue(t *testing.T) {
 		tx, err := d.admin.Begin()
 		testaid.Must(t, err)
 		defer func() { _ = tx.Rollback() }()
-		_, err = tx.Exec(d.expand(pick(d, "UPDATE NAME.head SET fence = fence + 1", "UPDATE NAME.keelson_log SET fence = fence + 1 WHERE seq = 0")))
+		_, err = tx.Exec(d.expand(pick(d, "SELECT 1 FROM NAME.head FOR UPDATE", "SELECT 1 FROM NAME.keelson_log WHERE seq = 0 FOR UPDATE")))
 		testaid.Must(t, err)
 		if err := putInTurn(t.Context(), log, 0, "first", nil); !errors.Is(err, driver.ErrUnavailable) {
 			t.Fatalf("the first call: %v", err)
