@@ -73,6 +73,8 @@ func (l *nodeLog) whileLeading(ctx context.Context, term uint64, run func(contex
 		for {
 			now, changed := l.Leadership()
 			if !now.Leads || now.Term != term {
+				stop()
+				l.rejectQueued(ctx)
 				return
 			}
 			select {
@@ -83,6 +85,14 @@ func (l *nodeLog) whileLeading(ctx context.Context, term uint64, run func(contex
 		}
 	}()
 	return run(leading)
+}
+
+// rejectQueued lets the writes that wait for this node's store go to the next leader. If the node has lost its role
+// because its disk hangs, the batch before them may never finish.
+func (l *nodeLog) rejectQueued(ctx context.Context) {
+	if st, err := l.node.server.Serving(ctx); err == nil {
+		st.RejectQueued()
+	}
 }
 
 // Leads implements driver.Log.

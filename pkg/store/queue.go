@@ -139,6 +139,12 @@ func (q *queue) fail(err error) {
 	q.wakeUp()
 }
 
+// RejectQueued fails the writes that wait for their batch with ErrUnavailable. None of them takes effect.
+func (s *Store) RejectQueued() {
+	requests, _ := s.queue.take() // commitLoop gets the error again
+	completeRequests(requests, ErrUnavailable)
+}
+
 // maxAttempts limits how often a request leaves the committer to read more values. On the
 // last attempt the committer reads them itself.
 const maxAttempts = 128

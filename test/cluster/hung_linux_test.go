@@ -122,7 +122,7 @@ func (u *user) awaitEvent(ctx context.Context, value string) error {
 				continue
 			}
 			if !open || len(resp.Events) != 1 || string(resp.Events[0].Kv.Value) != value {
-				return fmt.Errorf("%s: the watch has %v, %v after writing %s", u.key, resp.Events, resp.Err(), value)
+				return fmt.Errorf("%s: the watch has %v after writing %s: %w", u.key, resp.Events, value, resp.Err())
 			}
 			return nil
 		case <-ctx.Done():
@@ -283,4 +283,28 @@ func TestSharedStallEndsNoWatch(t *testing.T) {
 			c.finish(load, c.nodes...)
 		})
 	}
+}
+
+// TestHungLeaderReleasesQueuedWrites: only the batch that a leader has proposed waits for its disk.
+func TestHungLeaderReleasesQueuedWrites(t *testing.T) {
+	t.Parallel()
+	c := startOnDisks(t, 3)
+	sick := c.leader()
+	c.serve("the start", sick)
+	resume := c.hang(sick)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	put := func(key string) error {
+		_, err := sick.client.Put(ctx, key, "")
+		return err
+	}
+	proposed := make(chan error, 1)
+	go func() { proposed <- put("proposed") }()
+	harness.Eventually(t, "the first write waits for the disk, or has gone to another leader", func() bool {
+		_, metrics, err := sick.Get(ctx, "/metrics")
+		return len(proposed) > 0 || err == nil && !strings.Contains(metrics, "\nkeelson_pending_write_seconds 0\n")
+	})
+	testaid.Must(t, put("queued"))
+	resume()
+	testaid.Must(t, <-proposed)
 }
