@@ -295,9 +295,10 @@ func TestPostgresReopening(t *testing.T) {
 
 	start := time.Now()
 	failed := make(chan error)
+	// With a deadline, the writes would wait for it.
 	for _, call := range []func() error{
-		func() error { _, err := b.Put(ctx, "k", ""); return err },
-		func() error { _, err := b.Txn(ctx).Then(clientv3.OpDelete("k")).Commit(); return err },
+		func() error { _, err := b.Put(t.Context(), "k", ""); return err },
+		func() error { _, err := b.Txn(t.Context()).Then(clientv3.OpDelete("k")).Commit(); return err },
 		func() error { _, err := b.KeepAliveOnce(ctx, 7); return err },
 	} {
 		go func() { failed <- call() }()
@@ -319,7 +320,7 @@ func TestPostgresReopening(t *testing.T) {
 	waiting := make(chan error)
 	go func() { _, err := b.Put(ctx, "waiting", ""); waiting <- err }()
 	execSQL(t, db, "GRANT SELECT ON keelson.version TO modest")
-	if err := <-waiting; err != nil && !errors.Is(err, rpctypes.ErrNoLeader) {
+	if err := <-waiting; err != nil {
 		t.Errorf("a request that waits: %v", err)
 	}
 	waitLog(ctx, t, b, logOpenAgain)
@@ -441,7 +442,8 @@ func TestPostgresReadOnly(t *testing.T) {
 	execSQL(t, db, "ALTER DATABASE postgres SET default_transaction_read_only = on")
 	execSQL(t, db, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'keelson'")
 	start := time.Now()
-	if _, err := a.Put(ctx, "k", ""); !errors.Is(err, rpctypes.ErrNoLeader) && !errors.Is(err, rpctypes.ErrTimeout) {
+	// With a deadline, the write would wait for it.
+	if _, err := a.Put(t.Context(), "k", ""); !errors.Is(err, rpctypes.ErrNoLeader) && !errors.Is(err, rpctypes.ErrTimeout) {
 		t.Errorf("Put: %v, want Unavailable", err)
 	}
 	if took := time.Since(start); took > 20*time.Second {

@@ -86,7 +86,8 @@ func (s *Store) Pending() time.Duration { return s.queue.committing.Read(time.No
 // group is the requests of one batch, across the attempts to commit it.
 type group struct {
 	requests []*request
-	closed   bool // no requests join it: it is part of a rejected batch, or has had a turn
+	isolated bool // it is part of a rejected batch, so no requests join it
+	bulky    bool // at the last evaluation: see bulkyBytes
 	trace    *batchTrace
 	diskFull bool // at the last evaluation
 
@@ -122,7 +123,7 @@ func (s *Store) commit(ctx context.Context, g *group) error {
 			return s.failBatch(g.requests, err)
 		case errors.Is(err, eventlog.ErrFull) && !g.diskFull && s.opt.DiskFull():
 			continue // requests that free space may succeed without the others
-		case (errors.Is(err, eventlog.ErrRejected) || lost > 1) && len(g.requests) > 1:
+		case (errors.Is(err, eventlog.ErrRejected) || lost > 1 || errors.Is(err, errTooBulky)) && len(g.requests) > 1:
 			return s.commitHalves(ctx, g.requests)
 		case !isBehind(err):
 			return s.failBatch(g.requests, err)
@@ -150,10 +151,10 @@ const maxRetries = 10
 // commitHalves bisects a rejected batch, so that only the requests that cause this fail.
 func (s *Store) commitHalves(ctx context.Context, requests []*request) error {
 	first, second := requests[:len(requests)/2], requests[len(requests)/2:]
-	if err := s.commit(ctx, &group{requests: first, closed: true}); err != nil {
+	if err := s.commit(ctx, &group{requests: first, isolated: true}); err != nil {
 		return s.failBatch(second, err)
 	}
-	return s.commit(ctx, &group{requests: second, closed: true})
+	return s.commit(ctx, &group{requests: second, isolated: true})
 }
 
 // attempt commits g on the assumption that no other instance has written.
@@ -249,6 +250,7 @@ func (s *Store) evaluate(ctx context.Context, ev *evaluation, g *group, rounds i
 		}
 	}
 	s.compactEarly(ev)
+	g.bulky = valueBytes(ev.records) > bulkyBytes
 	g.trace.beginAppend(ev)
 	return nil
 }

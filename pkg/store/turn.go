@@ -2,11 +2,25 @@ package store
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
+
+// When a batch with more than bulkyBytes of values has lost, a slow link sends them ahead of its turn. Requests that
+// joined it would make that start over. If the turn fails all the same, each half may still get through.
+const bulkyBytes = 8 << 10
+
+var errTooBulky = eventlog.Sentinel("the batch did not get through in its turn", eventlog.ErrStale)
+
+func valueBytes(records []eventlog.Record) (bytes int) {
+	for i := range records {
+		bytes += len(records[i].Value)
+	}
+	return bytes
+}
 
 // attemptInTurn commits g while other instances wait. It evaluates g on top of their latest
 // batches, and publishes those only afterwards: its own commit proves that they are durable.
@@ -14,17 +28,16 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 	var others, own *evaluation
 	var batch *eventlog.Batch
 	var built time.Time
-	start := time.Now()
+	start, sentAhead := time.Now(), g.bulky
 	g.trace.begin("catch_up")
 	err := s.opt.AppendInTurn(ctx, s.current().position, func(missed []eventlog.Batch) (_ *eventlog.Batch, err error) {
 		if others, err = s.replay(missed); err != nil {
 			return nil, err
 		}
 		own = s.newEvaluation(&others.state, others.value)
-		if !g.closed {
+		if !g.isolated && !sentAhead {
 			s.extend(g)
 		}
-		g.closed = true // if the turn fails, a slow link sends these values ahead, and must not start over for others
 		// The callers read missing values: waiting instances may occupy all connections of a pooler.
 		if err := s.evaluate(ctx, own, g, 0); err != nil {
 			return nil, err
@@ -35,6 +48,9 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 	if batch != nil && len(batch.Records) > 0 {
 		s.contention.commit = time.Since(built)
 		err = s.outcome(ctx, g, batch, start, err)
+	}
+	if sentAhead && batch != nil && errors.Is(err, eventlog.ErrStale) {
+		return errTooBulky
 	}
 	if err != nil {
 		return err

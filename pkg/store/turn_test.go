@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,17 +22,24 @@ import (
 type distantLog struct {
 	*memlog.Log
 	appends, turns atomic.Int64
+	before         func()                      // if set, is called before each append and turn
 	commit         func(*eventlog.Batch) error // if set, is called before the append of a turn
 }
 
 func (l *distantLog) Append(ctx context.Context, b *eventlog.Batch) error {
 	l.appends.Add(1)
+	if l.before != nil {
+		l.before()
+	}
 	time.Sleep(time.Millisecond)
 	return l.Log.Append(ctx, b)
 }
 
 func (l *distantLog) turn(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error {
 	l.turns.Add(1)
+	if l.before != nil {
+		l.before()
+	}
 	time.Sleep(time.Millisecond)
 	missed, err := l.Tail(ctx, after, math.MaxInt)
 	if err != nil {
@@ -112,6 +120,37 @@ func TestTurnTakesLateRequests(t *testing.T) {
 		time.Sleep(1500 * time.Microsecond)
 		if f.put("c", "1"); f.Position() != 3 {
 			t.Errorf("the log has %d batches, want 3", f.Position())
+		}
+	})
+}
+
+// TestBulkyBatchOnThinLink: a turn takes a second to send values ahead, and carries only one large one. New requests
+// keep arriving, but do not keep a batch from getting through.
+func TestBulkyBatchOnThinLink(t *testing.T) {
+	behind(t, func(t *testing.T, f, other *fixture, l *distantLog) {
+		refused := 0
+		l.before = func() {
+			time.Sleep(time.Second)
+			other.put("a", "3")
+		}
+		l.commit = func(b *eventlog.Batch) error {
+			if len(b.Records) > 1 {
+				refused++
+				return eventlog.ErrStale
+			}
+			return nil
+		}
+		var clients sync.WaitGroup
+		for i := range 3 {
+			clients.Go(func() {
+				if _, err := f.Put(t.Context(), &pb.PutRequest{Key: fmt.Append(nil, i), Value: make([]byte, 2*bulkyBytes)}); err != nil {
+					t.Errorf("put %d: %v", i, err)
+				}
+			})
+			time.Sleep(300 * time.Millisecond)
+		}
+		if clients.Wait(); f.Keys() != 4 || refused > 2 {
+			t.Errorf("%d keys after %d refused turns", f.Keys(), refused)
 		}
 	})
 }

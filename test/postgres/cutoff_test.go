@@ -17,7 +17,7 @@ import (
 )
 
 // TestCutOff: an instance that cannot reach the database says so, within a bounded time,
-// to requests and to watches that require a leader, so that clients go on with another
+// to requests without a deadline and to watches that require a leader, so that clients go on with another
 // instance. It still answers serializable reads, and serves again when the database is
 // back.
 func TestCutOff(t *testing.T) {
@@ -113,9 +113,11 @@ func requestsFail(t *testing.T, c *clientv3.Client) {
 			return err
 		},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), bound)
+		ctx, cancel := context.WithCancel(t.Context()) // a write would wait for a deadline
+		limit := time.AfterFunc(bound, cancel)
 		asked := time.Now()
 		err := request(ctx)
+		limit.Stop()
 		cancel()
 		took := time.Since(asked).Round(time.Millisecond)
 		if status.Code(err) != codes.Unavailable {
