@@ -160,7 +160,7 @@ failovers: ## the part of gray that counts the writes which fail when the leader
 	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY) -rows crash,power-loss,freeze,stall,restart,move-leader
 
 .PHONY: slowdb
-slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (8 minutes)
+slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (7 minutes)
 	$(BENCH_RUN) ./slowdb $(BENCH_FLAGS) -readme README.md
 
 .PHONY: witness
