@@ -39,7 +39,7 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 		ttl, err := int64(0), lease.ErrNotPrimary
 		switch {
 		case leader.Here:
-			ttl, err = r.renewLocal(ctx, id)
+			ttl, err = r.renewHere(ctx, changed, id)
 		case IsForwarded(ctx):
 			return 0, err
 		case leader.Conn != nil:
@@ -57,6 +57,17 @@ func (r *Renewals) Renew(ctx context.Context, id int64) (int64, error) {
 			return 0, lease.ErrNotPrimary
 		}
 	}
+}
+
+// renewHere renews a lease on this node, while it is the leader. One whose disk hangs could not finish afterwards.
+func (r *Renewals) renewHere(ctx context.Context, changed <-chan struct{}, id int64) (int64, error) {
+	leading, cancel := until(ctx, changed)
+	defer cancel()
+	ttl, err := r.renewLocal(leading, id)
+	if err != nil && leading.Err() != nil {
+		return 0, lease.ErrNotPrimary
+	}
+	return ttl, err
 }
 
 // isAuthError reports whether err is an authorization failure.

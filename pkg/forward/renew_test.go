@@ -78,3 +78,21 @@ func TestRenewals(t *testing.T) {
 	f.mu.Unlock()
 	renew(7, 5, nil)
 }
+
+// TestRenewalLeavesDeposedNode: a leader whose disk hangs cannot confirm its role, so its own renewals go to the next one.
+func TestRenewalLeavesDeposedNode(t *testing.T) {
+	conn := startKeeper(t, &keeper{lease: 7, ttl: 30})
+	f := startFollower(t, &scriptedLeader{}, time.Minute)
+	f.leader = Leader{ID: testNode, Here: true}
+	r := f.Renewals(func(ctx context.Context, _ int64) (int64, error) {
+		f.follow(9, conn)
+		<-ctx.Done()
+		return 0, ctx.Err()
+	})
+	defer r.End()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if ttl, err := r.Renew(ctx, 7); ttl != 30 || err != nil {
+		t.Errorf("got %d, %v", ttl, err)
+	}
+}

@@ -67,8 +67,18 @@ func (l *link) invoke(ctx context.Context, r *Request, t ticket.Ticket) error {
 
 // invokeUntil calls method, and cancels the call when stop is closed.
 func (l *link) invokeUntil(ctx context.Context, stop <-chan struct{}, method string, r *Request) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := until(ctx, stop)
 	defer cancel()
+	if err := l.leader.conn.Invoke(ctx, method, r.Message, r.Response); err != nil {
+		return err
+	}
+	trace.SpanFromContext(ctx).AddEvent(answeredEvent)
+	return nil
+}
+
+// until returns a context that is canceled when stop is closed.
+func until(ctx context.Context, stop <-chan struct{}) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
 		case <-stop:
@@ -76,9 +86,5 @@ func (l *link) invokeUntil(ctx context.Context, stop <-chan struct{}, method str
 		case <-ctx.Done():
 		}
 	}()
-	if err := l.leader.conn.Invoke(ctx, method, r.Message, r.Response); err != nil {
-		return err
-	}
-	trace.SpanFromContext(ctx).AddEvent(answeredEvent)
-	return nil
+	return ctx, cancel
 }
