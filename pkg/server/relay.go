@@ -214,13 +214,20 @@ func copyResponses(to grpc.ServerStream, from grpc.ClientStream) error {
 	}
 }
 
-// onBehalf returns ctx for a call to the leader with the client's credentials. The leader checks a token itself,
-// because this node may not have applied the login.
+// onBehalf returns ctx for a call to the leader in the client's name. This node names the caller if it can, because
+// the leader may have forgotten the token. Otherwise the leader checks the token: this node may not have applied the login.
 func (s *Server) onBehalf(ctx context.Context) context.Context {
+	here := s.data.Newest().Store
+	who := s.certificateCaller(ctx, here.Auth().Revision())
 	if token, sent := tokenOf(ctx); sent {
-		return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
+		withoutWaiting, cancel := context.WithCancel(ctx)
+		cancel()
+		var known bool
+		if who, known = here.UseToken(withoutWaiting, token); !known || s.authn.kind != auth.SimpleTokens {
+			return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
+		}
 	}
-	ctx, _ = auth.Ask(ctx, s.certificateCaller(ctx, s.data.Newest().Store.Auth().Revision()))
+	ctx, _ = auth.Ask(ctx, who)
 	return s.node.Outgoing(ctx)
 }
 

@@ -255,3 +255,17 @@ func TestExcusedFromAnsweredWrite(t *testing.T) {
 	testaid.Must(t, <-done)
 	testaid.Must(t, r.server.fenceAnswered(testaid.Context(t)))
 }
+
+// TestRelayVouchesForToken: a leader that has restarted, or has not seen the token in use, does not know it.
+func TestRelayVouchesForToken(t *testing.T) {
+	disk, route := new(memlog.Disk), relay.NewSwitch()
+	node := startMember(t, memberOptions{disk: disk, config: func(c *Config) { c.Relay = route }})
+	_, user := node.withUsers(t)
+	leader := startMember(t, memberOptions{disk: disk, peer: true, config: func(c *Config) { c.MemberID = relayLeaderID }})
+	route.Set(relay.State{Relays: true, Excused: true}, leader.conn)
+	if resp, err := node.kv.Range(user, &pb.RangeRequest{Key: []byte("a")}); resp.GetHeader().GetMemberId() != relayLeaderID {
+		t.Errorf("got %v, %v; want an answer of the leader", resp, err)
+	}
+	_, err := node.kv.Range(user, &pb.RangeRequest{Key: []byte("k")})
+	wantError(t, err, rpctypes.ErrGRPCPermissionDenied)
+}
