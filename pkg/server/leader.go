@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// reject refuses requests that this node cannot serve now: most requests on a learner, and
+// reject refuses unary requests that this node cannot serve now: most requests on a learner, and
 // those that require a leader while there is none.
 func (s *Server) reject(ctx context.Context, m *method, req any) error {
 	if err := s.rejectOnLearner(m, req); err != nil {
@@ -29,13 +29,14 @@ func requiresLeader(ctx context.Context) bool {
 }
 
 // serveWhileLeaderExists serves a stream. If its client requires a leader, the stream ends when the
-// leader is lost.
+// leader is lost. An election does not count as that, neither for old streams nor for new ones: clients
+// resume their watches just then, and a refusal would cancel them.
 func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, serve func(grpc.ServerStream) error) error {
 	if !requiresLeader(stream.Context()) {
 		return serve(stream)
 	}
 	lost, ok := s.cfg.Leader()
-	if !ok {
+	if !ok && !s.isElecting(lost) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	if lost == nil {
@@ -48,6 +49,16 @@ func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, serve func(grp
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return err
+}
+
+// isElecting reports whether a cluster without a leader has lost it only a moment ago.
+func (s *Server) isElecting(lost <-chan struct{}) bool {
+	select {
+	case <-lost:
+		return false
+	default:
+		return lost != nil && s.cfg.Cluster != nil
+	}
 }
 
 // cancelOnClose returns a context that is canceled with cause when signal is closed. The

@@ -88,7 +88,7 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	start := time.Now()
 	r := s.rpcs.method(info.FullMethod)
 	r.started.Add(1)
-	err := s.reject(stream.Context(), r.row, nil)
+	err := s.rejectOnLearner(r.row, nil)
 	if err == nil {
 		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error {
 			return s.routeStream(countingStream{led, r}, r.row, info, func(routed grpc.ServerStream) error {

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
@@ -156,4 +157,33 @@ func (c *cluster) revision(client *clientv3.Client) (revision int64) {
 		return err
 	})
 	return revision
+}
+
+// TestWatchBeginsDuringElection: watchers that resume on a healthy node must not be canceled, or kube-apiserver lists again.
+func TestWatchBeginsDuringElection(t *testing.T) {
+	t.Parallel()
+	c := startClusterWith(t, 3, func(_ int, x *node) { x.AddArgs("--heartbeat-interval=100", "--election-timeout=5000") })
+	leader := c.leader()
+	healthy := c.others(leader)[0]
+	c.serve("the start", healthy)
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(t.Context()))
+	defer cancel()
+	voter := c.others(leader)[1]
+	faults.Signal(t, voter.Server, syscall.SIGSTOP) // so that the election lasts
+	leader.Kill()
+	harness.Eventually(t, "there is no leader", func() bool {
+		status, err := healthy.status(t.Context())
+		return err == nil && status.Leader == 0
+	})
+	events := healthy.client.Watch(ctx, "key", clientv3.WithCreatedNotify())
+	created := <-events
+	faults.Signal(t, voter.Server, syscall.SIGCONT)
+	testaid.Must(t, created.Err())
+	faults.Retry(t, "a put", func(ctx context.Context) error {
+		_, err := healthy.client.Put(ctx, "key", "")
+		return err
+	})
+	if resp := <-events; len(resp.Events) == 0 {
+		t.Errorf("the watch has no event: %v", resp.Err())
+	}
 }
