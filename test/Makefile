@@ -126,6 +126,7 @@ KEELSON_OLD_POSTGRES_BIN ?= $(DATABASES)/old-postgres-12/bin
 servers: $(MYSQL_BIN) $(KEELSON_OLD_MYSQL_BIN) $(KEELSON_OLD_POSTGRES_BIN)
 	cd .. && KEELSON_MYSQL_BIN=$< KEELSON_OLD_MYSQL_BIN=$(KEELSON_OLD_MYSQL_BIN) KEELSON_OLD_POSTGRES_BIN=$(KEELSON_OLD_POSTGRES_BIN) \
 		$(GOTEST) ./internal/storage/sqllog
+	cd .. && KEELSON_MYSQL_BIN=$< $(GOTEST) ./pkg/drivers/mysql -run 'TestNoTemporaryTablesOnDisk|TestKillsOnlyTheHolder'
 
 $(DATABASES)/mysql-%/bin:
 	$(call conda,$(DATABASES)/mysql-$*,mysql-server=$* mysql-client=$*,KEELSON_MYSQL_BIN)

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -36,9 +37,11 @@ const (
 	markHolder   = "SET @keelson_locked = IF(GET_LOCK(" + holderLock + ", 0), " + microseconds + ", 0)"
 	unmarkHolder = "SELECT IF(RELEASE_LOCK(" + holderLock + "), @keelson_locked, 0), " + microseconds
 
-	// selectSlowHolder sees only the sessions of the same account. MySQL's TIME reaches 2 after one to two seconds.
+	selectHolder = "SELECT COALESCE(IS_USED_LOCK(" + holderLock + "), 0)"
+
+	// selectSlowHolder is for MariaDB. Like SHOW PROCESSLIST, it sees only the sessions of the same account.
 	selectSlowHolder = "SELECT ID FROM information_schema.PROCESSLIST WHERE ID = IS_USED_LOCK(" + holderLock + ")" +
-		" AND (COMMAND = 'Sleep' OR STATE IN ('Writing to net', 'Sending to client')) AND (TIME >= 2 /*M! OR TIME_MS > 1400 */)"
+		" AND (COMMAND = 'Sleep' OR STATE IN ('Writing to net', 'Sending to client')) AND TIME_MS > 1400"
 
 	// killHolder ends a session only if it has the lock on the server that runs the statement; no session has the ID 0.
 	// ProxySQL answers KILL with a plain number itself, and takes that for the ID of one of its own clients.
@@ -57,8 +60,8 @@ func (p pool) EndDeadSessions(ctx context.Context) (ids []int64, err error) {
 		if !c.pipelines() {
 			return nil
 		}
-		var id int64
-		if err := c.QueryRow(ctx, selectSlowHolder).Scan(&id); err != nil {
+		id, err := c.slowHolder(ctx)
+		if err != nil {
 			return err
 		}
 		if err := c.Exec(ctx, killHolder, id, id); err != nil {
@@ -71,4 +74,34 @@ func (p pool) EndDeadSessions(ctx context.Context) (ids []int64, err error) {
 		return nil, nil
 	}
 	return ids, err
+}
+
+// slowHolder returns the session that has the head's lock and has long waited for its client, or sql.ErrNoRows.
+//
+// MySQL would put information_schema.PROCESSLIST into a temporary table on disk. That costs about 20 fsyncs whenever
+// the server runs out of temporary tablespaces, of which each such session keeps one.
+func (c conn) slowHolder(ctx context.Context) (id int64, err error) {
+	if serverOf(c.my).mariaDB {
+		err = c.QueryRow(ctx, selectSlowHolder).Scan(&id)
+		return id, err
+	}
+	if err := c.QueryRow(ctx, selectHolder).Scan(&id); err != nil || id == 0 {
+		return 0, cmp.Or(err, sql.ErrNoRows)
+	}
+	return id, c.my.Raw(func(raw any) error {
+		rows, err := session{raw.(*preparedConn)}.rows(ctx, "SHOW PROCESSLIST")
+		for _, row := range rows {
+			if row[0] == strconv.FormatInt(id, 10) && awaitsClient(row) {
+				return nil
+			}
+		}
+		return cmp.Or(err, sql.ErrNoRows)
+	})
+}
+
+// awaitsClient judges a row of MySQL's SHOW PROCESSLIST, whose time reaches 2 after one to two seconds.
+func awaitsClient(row []string) bool {
+	command, state := row[4], row[6]
+	seconds, _ := strconv.Atoi(row[5])
+	return seconds >= 2 && (command == "Sleep" || state == "Writing to net" || state == "Sending to client")
 }

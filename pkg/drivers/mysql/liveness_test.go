@@ -11,7 +11,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/proxy"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
+	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 )
 
@@ -66,5 +68,39 @@ func TestKillsOnlyTheHolder(t *testing.T) {
 				t.Errorf("a ping of the session: %v", err)
 			}
 		})
+	}
+}
+
+// TestNoTemporaryTablesOnDisk: on a slow disk, they would hold up new connections and the search for dead sessions.
+func TestNoTemporaryTablesOnDisk(t *testing.T) {
+	tier.Scheduled(t, "servers")
+	t.Parallel()
+	url(t, "") // skips without a server
+	if server.IsMariaDB() {
+		t.Skip("needs MySQL: MariaDB does not sync its temporary tables")
+	}
+	s := mytest.ForTest(t) // the counter is global
+	db, err := sql.Open("mysql", s.DSN(""))
+	testaid.Must(t, err)
+	defer db.Close()
+	created := func() (tables int) {
+		testaid.Must(t, db.QueryRow("SHOW GLOBAL STATUS LIKE 'Created_tmp_disk_tables'").Scan(new(string), &tables))
+		return tables
+	}
+	before := created()
+	log, err := suite.Open(s.URL("d"), time.Minute, sharedtest.Quiet())
+	testaid.Must(t, err)
+	defer log.Close()
+	head, _ := sharedtest.Load(t, log)
+	sharedtest.AppendPut(t, log, &head, "a")
+	db.SetMaxOpenConns(1) // one session keeps the database and the lock
+	_, err = db.Exec("USE d")
+	testaid.Must(t, err)
+	_, err = db.Exec("DO GET_LOCK(" + mysql.HolderLock + ", 60)")
+	testaid.Must(t, err)
+	tables := created() - before
+	testaid.Must(t, log.EndDeadSessions(t.Context()))
+	if all := created() - before; all > 0 {
+		t.Errorf("%d tables were created on disk, %d of them to find dead sessions", all, all-tables)
 	}
 }

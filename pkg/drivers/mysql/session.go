@@ -139,10 +139,8 @@ type preparedConn struct {
 	check     sqllog.SettingsCheck
 
 	serverFacts
-	mariaDB  bool
 	warnings []string // found by prepare
 	watched  []string // those of the package's watched variables that the server has
-	plugins  string   // the replication plugins before watched was found
 
 	globals map[string]string // the watched variables at the last check
 
@@ -157,10 +155,6 @@ type preparedConn struct {
 func (c *connector) prepare(ctx context.Context, conn driver.Conn, probe bool) (*preparedConn, error) {
 	s, p := session{conn}, &preparedConn{driverConn: conn.(driverConn), connector: c}
 	if err := s.exec(ctx, setReadable); err != nil {
-		return nil, err
-	}
-	var err error
-	if p.plugins, err = s.plugins(ctx); err != nil {
 		return nil, err
 	}
 	has, err := s.values(ctx, showVariables)

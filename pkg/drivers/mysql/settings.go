@@ -32,10 +32,6 @@ const (
 
 	showMaster = "SHOW MASTER STATUS"
 	showBinlog = "SHOW BINARY LOG STATUS"
-
-	// selectPlugins lists the plugins that add watched variables. MySQL installs them while it runs.
-	selectPlugins = "SELECT plugin_name FROM information_schema.plugins WHERE plugin_status = 'ACTIVE' " +
-		"AND plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_source', 'group_replication') ORDER BY 1"
 )
 
 // watched are the global variables that readSettings reads.
@@ -94,10 +90,7 @@ func (p *preparedConn) admit(ctx context.Context, has map[string]string) (err er
 			return err
 		}
 	}
-	p.watched = slices.DeleteFunc(slices.Clone(watched), func(name string) bool {
-		_, ok := has[name]
-		return !ok
-	})
+	p.watched = watchedIn(has)
 	if p.maxPacket, err = strconv.Atoi(has["max_allowed_packet"]); err != nil {
 		return fmt.Errorf("read max_allowed_packet: %w", err)
 	}
@@ -175,21 +168,24 @@ func checkJoined(ctx context.Context, s session) error {
 	return nil
 }
 
-// plugins returns the result of selectPlugins, or nothing if the server refuses the query.
-func (s session) plugins(ctx context.Context) (names string, err error) {
-	rows, err := s.optionalRows(ctx, selectPlugins)
-	return strings.Join(slices.Concat(rows...), " "), err
+// watchedIn returns the watched variables that a server has.
+func watchedIn(has map[string]string) []string {
+	return slices.DeleteFunc(slices.Clone(watched), func(name string) bool {
+		_, ok := has[name]
+		return !ok
+	})
 }
 
 // checkPlugins checks the state of MySQL's replication plugins. has holds the watched variables.
+// A plugin that was installed later shows by its variables. The list of plugins needs a temporary table on disk.
 func (p *preparedConn) checkPlugins(ctx context.Context, has map[string]string) error {
 	if p.mariaDB { // its variables are built in
 		return nil
 	}
-	switch plugins, err := (session{p}).plugins(ctx); {
+	switch now, err := (session{p}).values(ctx, showVariables); {
 	case err != nil:
 		return err
-	case plugins != p.plugins:
+	case !slices.Equal(watchedIn(now), p.watched):
 		return errSessionStale
 	case has["group_replication_group_name"] != "":
 		return checkJoined(ctx, session{p})
@@ -378,6 +374,7 @@ func smallPacket(bytes int) string {
 
 // serverFacts is what the checks of a connection have learned about its server.
 type serverFacts struct {
+	mariaDB   bool
 	galera    bool
 	semiSync  bool // commits waited for a replica at the last check
 	maxPacket int  // bytes in a statement; the server fixes it when the session starts
