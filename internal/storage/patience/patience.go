@@ -12,8 +12,15 @@ import (
 	"github.com/keelson-io/keelson/internal/base/latency"
 )
 
-// maxGrace limits the extra time of a call, and how long a slow call is remembered.
-const maxGrace = 25 * time.Second
+const (
+	// maxGrace limits the extra time of a call, and how long a slow call is remembered.
+	maxGrace = 25 * time.Second
+
+	slowCall = 500 * time.Millisecond
+
+	// A call that has waited for one commit may be followed by one that waits for those of five servers, plus one.
+	queueLength = 6
+)
 
 // ErrSilent ends a call whose extra time was withdrawn.
 var ErrSilent = errors.New("the database has stopped answering")
@@ -46,10 +53,11 @@ func (g *Grace) Call(ctx context.Context, timeout time.Duration, fn func(context
 	}
 	began := time.Now()
 	defer func() { g.calls.Observe(time.Now(), time.Since(began)) }()
-	extra := min(2*g.calls.Read(began).Peak, maxGrace)
-	if extra < time.Second {
+	peak := g.calls.Read(began).Peak
+	if peak < slowCall {
 		return fn(ctx, timeout)
 	}
+	extra := min(queueLength*peak, maxGrace)
 	watched, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch := time.AfterFunc(timeout, func() {

@@ -39,8 +39,9 @@ func TestGrace(t *testing.T) {
 	}{
 		"a healthy database goes silent": {s / 100, 0, never, never, 5 * s, context.DeadlineExceeded},
 		"commits are slow":               {3 * s, 0, 9 * s, never, 9 * s, nil},
+		"first in the queue, then last":  {3 * s, 0, 18 * s, never, 18 * s, nil},
 		"the last call timed out":        {never, 0, 12 * s, never, 12 * s, nil},
-		"a commit hangs":                 {3 * s, 0, never, never, 11 * s, context.DeadlineExceeded},
+		"a commit hangs":                 {3 * s, 0, never, never, 23 * s, context.DeadlineExceeded},
 		"commits were slow long ago":     {3 * s, time.Minute, never, never, 5 * s, context.DeadlineExceeded},
 		"a slow database goes silent":    {4 * s, 0, never, 6 * s, 6 * s, ErrSilent},
 		"a poll fails early":             {4 * s, 0, never, s, 5 * s, ErrSilent},
