@@ -211,7 +211,8 @@ func (r *Report) judgeState(n *Node) {
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")
 	case r.shared():
 		r.add("database", n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
-			"Start the database if it is down. Otherwise fix the cause that the error or the server's log names. "+
+			"Start the database if it is down. If it runs, check whether its commits are slow, because reads wait for them. "+
+				"Otherwise fix the cause that the error or the server's log names. "+
 				"If other instances work, check this one's link and its MTU. keelson reconnects by itself.")
 	default:
 		r.add("not-serving", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error), "Fix the cause that its log names.")
