@@ -48,7 +48,7 @@ func TestNode(t *testing.T) {
 		damage func([]byte) []byte // nil removes the file
 		want   string
 	}{
-		"WAL":     {"wal", func(b []byte) []byte { b[2110] ^= 1; return b }, ""},
+		"WAL":     {"wal", func(b []byte) []byte { b[2120] ^= 1; return b }, ""},                       // a multiple of 8 is never padding
 		"torn":    {"wal", func(b []byte) []byte { b[2000] ^= 1; return b }, "durable records follow"}, // the record has a sector of zeros
 		"members": {"members-", func([]byte) []byte { return []byte("{") }, "members as of entry"},
 		"none":    {"members-", nil, "members as of entry"},

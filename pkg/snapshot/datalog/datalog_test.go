@@ -147,7 +147,8 @@ func equal(t rapid.TB, want, got *store.Store) {
 	if c, p := got.Revision(); c != current || p != compacted {
 		t.Fatalf("revision %d, compacted %d; want %d, %d", c, p, current, compacted)
 	}
-	if !slices.Equal(want.Leases(), got.Leases()) {
+	sameGrant := func(a, b store.Lease) bool { return a.ID == b.ID && a.TTL == b.TTL && a.Owner == b.Owner } // a copy has other seqs
+	if !slices.EqualFunc(want.Leases(), got.Leases(), sameGrant) {
 		t.Fatalf("leases %v, want %v", got.Leases(), want.Leases())
 	}
 	for _, l := range want.Leases() {
