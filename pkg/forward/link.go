@@ -444,8 +444,8 @@ func (l *link) encode(calls []*call, canceled []uint64) encodedMessage {
 	for _, c := range calls {
 		var millis uint64
 		if !c.deadline.IsZero() {
-			left := min(time.Until(c.deadline), c.limit.longest)
-			millis = uint64(max(left/time.Millisecond, 0)) + 1 // rounded up: the leader must not give up first
+			left := max(time.Until(c.deadline), 0) + time.Millisecond // rounded up: the leader must not give up first
+			millis = uint64(min(left, c.limit.longest) / time.Millisecond)
 		}
 		if c.span != nil {
 			parent := tracing.Parent(c.span.SpanContext())

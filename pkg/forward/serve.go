@@ -178,10 +178,13 @@ func (fs *forwardStream) describe(ctx context.Context, f frame) (context.Context
 // dispatch hands a request to an idle worker, or starts one.
 func (fs *forwardStream) dispatch(ctx context.Context, f frame, held int64) {
 	var cancel context.CancelFunc
-	if f.millis > 0 {
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(f.millis)*time.Millisecond)
-	} else {
+	switch left := time.Duration(f.millis) * time.Millisecond; {
+	case left == 0:
 		ctx, cancel = context.WithCancel(ctx)
+	case left <= fs.cfg.Timeout:
+		ctx, cancel = context.WithTimeout(ctx, left)
+	default:
+		ctx, cancel = context.WithCancel(distantDeadline{ctx, time.Now().Add(left)})
 	}
 	fs.mu.Lock()
 	fs.cancels[f.id] = cancel
@@ -193,6 +196,16 @@ func (fs *forwardStream) dispatch(ctx context.Context, f frame, held int64) {
 		fs.running.Go(func() { fs.worker(request) })
 	}
 }
+
+// distantDeadline tells the store that the client is patient. A timer for each write would cost 2 % of a cluster's CPU
+// time, so the other node enforces the deadline with a cancelFrame.
+type distantDeadline struct {
+	context.Context
+	at time.Time
+}
+
+// Deadline implements context.Context.
+func (d distantDeadline) Deadline() (time.Time, bool) { return d.at, true }
 
 // worker answers f, and then further requests, unless enough workers are idle already.
 func (fs *forwardStream) worker(f *forwarded) {

@@ -305,3 +305,32 @@ func FuzzFrames(f *testing.F) {
 		}
 	})
 }
+
+// TestDistantDeadline: the leader's store must see that the client waits for longer than Config.Timeout.
+func TestDistantDeadline(t *testing.T) {
+	deadlines := make(chan time.Duration, 1)
+	g := grpc.NewServer(grpc.ForceServerCodecV2(frameCodec{}))
+	New(Config{ClusterID: testCluster, NodeID: 9, Timeout: time.Minute}).Register(g, map[Kind]Method{Put: {
+		Request: func() proto.Message { return new(pb.PutRequest) },
+		Answer: func(ctx context.Context, _ any) (proto.Message, error) {
+			deadline, _ := ctx.Deadline()
+			deadlines <- time.Until(deadline)
+			<-ctx.Done()
+			close(deadlines)
+			return nil, ctx.Err()
+		},
+	}})
+	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, g)}, time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() {
+		done <- f.send(ctx, &Request{Message: new(pb.PutRequest), Response: new(pb.PutResponse), Kind: Put, Limit: time.Hour})
+	}()
+	if left := <-deadlines; left < 30*time.Minute || left > time.Hour {
+		t.Errorf("the leader allows %v, want the limit of an hour", left)
+	}
+	cancel()
+	<-done
+	<-deadlines // the leader learns that the client has left
+}
