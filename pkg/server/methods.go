@@ -118,7 +118,7 @@ type method struct {
 	local        requests                // that every node answers itself all the same
 	framed       *framed                 // how small requests travel to the leader together; nil: each is a gRPC call of its own
 	noTimeout    requests                // that are exempt from the request timeout
-	once         bool                    // a forwarded request whose answer is lost is applied exactly once; only for the services KV and Lease
+	once         bool                    // forwarded requests get a ticket; only for the services KV and Lease
 	afterForward step                    // what another node than the leader still does before it answers
 	changes      change                  // what requests change
 	reads        requests                // that only read, although the method has changes
@@ -186,8 +186,10 @@ var methods = named(map[string]*method{
 
 	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 
-	pb.Lease_LeaseGrant_FullMethodName:      {perms: anyUser, leader: empty[pb.LeaseGrantResponse], once: true, changes: otherData, takesSpace: true},
-	pb.Lease_LeaseRevoke_FullMethodName:     {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse], once: true, changes: otherData},
+	pb.Lease_LeaseGrant_FullMethodName: {perms: anyUser, leader: empty[pb.LeaseGrantResponse],
+		once: true, changes: otherData, takesSpace: true},
+	pb.Lease_LeaseRevoke_FullMethodName: {perms: needs(revokePerms), leader: empty[pb.LeaseRevokeResponse],
+		once: true, changes: otherData},
 	pb.Lease_LeaseKeepAlive_FullMethodName:  {perms: needs(keepAlivePerms)}, // passes each renewal on: see forward.Renewals
 	pb.Lease_LeaseTimeToLive_FullMethodName: {perms: needs(timeToLivePerms), leader: empty[pb.LeaseTimeToLiveResponse]},
 	pb.Lease_LeaseLeases_FullMethodName:     {perms: needs(leasesPerms), relayed: always},

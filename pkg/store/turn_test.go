@@ -149,7 +149,8 @@ func TestBulkyBatchOnThinLink(t *testing.T) {
 			})
 			time.Sleep(300 * time.Millisecond)
 		}
-		if clients.Wait(); f.Keys() != 4 || refused > 2 {
+		clients.Wait()
+		if f.Keys() != 4 || refused > 2 {
 			t.Errorf("%d keys after %d refused turns", f.Keys(), refused)
 		}
 	})

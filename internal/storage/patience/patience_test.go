@@ -96,7 +96,8 @@ func TestGap(t *testing.T) {
 		var g Gap
 		waits := func(when string, want time.Duration) {
 			began := time.Now()
-			if g.Await(t.Context(), 4*s); time.Since(began) != want {
+			g.Await(t.Context(), 4*s)
+			if time.Since(began) != want {
 				t.Errorf("%s: it waited %v, want %v", when, time.Since(began), want)
 			}
 		}

@@ -30,7 +30,7 @@ const (
 	takeLessor   = setLessor + " AND turns = ?"
 	keepLessor   = setLessor + " AND holder = ? AND " + claimRuns
 
-	// Expired leases always stay, since their revoke may be under way. An instance that
+	// Expired leases always stay, since their revoke may be in flight. An instance that
 	// keeps the row only deletes the remains of leases that clients have revoked.
 	clearRenewals  = "DELETE FROM keelson_renewal WHERE NOT expired AND (? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR)"
 	clearDeadlines = "DELETE FROM keelson_deadline WHERE ? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"

@@ -16,7 +16,7 @@ import (
 
 const (
 	// claimLessor takes ($3), regains ($3 and $5) or keeps the row; see sqllog.Leases. Expired
-	// leases always stay, since their revoke may be under way. An instance that keeps the row
+	// leases always stay, since their revoke may be in flight. An instance that keeps the row
 	// only deletes the remains of leases that clients have revoked.
 	//
 	// If the time in the row is too far ahead, another clock has set it: that of the

@@ -67,7 +67,7 @@ func boundsOf(dir string) walBounds {
 type checkpoints struct {
 	wanted    chan struct{}      // buffered; asks for a checkpoint beside the writer
 	awaited   chan chan struct{} // asks for one even if none is due; the channel is closed afterwards
-	notBefore time.Time          // after another program has held one up, batches ask for none before this time; belongs to the holder of writer's token
+	notBefore time.Time          // after another program has held one up, batches ask for none until then; under writer's token
 
 	mu           sync.Mutex // held during a checkpoint
 	checkpointer *conn      // mu; makes them
