@@ -86,8 +86,9 @@ func TestSameMetrics(t *testing.T) {
 		sqliteOnly   = `keelson_(sqlite|disk)_\w+`
 		postgresOnly = `keelson_postgres_\w+`
 		mysqlOnly    = `keelson_mysql_\w+`
-		clusterOnly  = `keelson_raft_log_bytes|keelson_disk_stalled|keelson_uncompared_nodes_total|etcd_disk_wal_write_\w+|etcd_server_heartbeat_send_failures_total`
-		othersOnly   = `etcd_network_(peer_\w+|active_peers)` // one series for each other node
+		clusterOnly  = `keelson_(raft_log_bytes|disk_stalled|relaying|uncompared_nodes_total)|` +
+			`etcd_disk_wal_write_\w+|etcd_server_heartbeat_send_failures_total`
+		othersOnly = `etcd_network_(peer_\w+|active_peers)` // one series for each other node
 	)
 	for _, tt := range []struct {
 		what          string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -186,6 +187,10 @@ func testHungNode(t *testing.T, c onDisks, role string) {
 	awaitHTTP(t, sick.Server, "/readyz/write", http.StatusServiceUnavailable, "its disk does not respond")
 	awaitHTTP(t, sick.Server, "/livez", http.StatusOK, "ok")
 	awaitProblem(t, sick.Server, sick.name+" relays its clients' requests")
+	health := exec.CommandContext(t.Context(), harness.Tool(t, "etcdctl"), "--endpoints", sick.Endpoint, "endpoint", "health")
+	if out, err := health.CombinedOutput(); err != nil {
+		t.Errorf("etcdctl endpoint health: %v\n%s", err, out)
+	}
 
 	resume()
 	harness.Eventually(t, "the node answers for itself", func() bool {

@@ -21,6 +21,7 @@ const (
 	clusterMajority = "Force a survivor"
 	clusterRestart  = "Restart and upgrade"
 	clusterCompare  = "Compare the nodes"
+	clusterHung     = "A node whose disk hangs"
 )
 
 // TestClusterPage runs every command of docs/cluster.md and docs/cluster-recovery.md.
@@ -35,6 +36,7 @@ func TestClusterPage(t *testing.T) {
 	promote := page.Take(t, clusterGrow, "etcdctl member promote")
 	recovery.Leave(t, "TestGuide of test/controlplanes runs it", "A damaged node", "keelson join")
 	page.Leave(t, "TestStatefulSet of test/cluster runs it, with DNS and an address for each node", clusterSame, "keelson")
+	page.Leave(t, "TestHungNodeHoldsNoClient of test/cluster runs it", clusterHung, "etcdctl endpoint health")
 
 	t.Run("token", func(t *testing.T) {
 		t.Parallel()

@@ -181,7 +181,7 @@ var metric = regexp.MustCompile(`\b((?:keelson|etcd)_[a-z_]+)|…(_[a-z_]+)`)
 // ofClusters are metrics of cluster nodes that an instance on PostgreSQL does not have,
 // since it has neither TLS nor a data directory.
 var ofClusters = []string{
-	"keelson_uncompared_nodes_total", "keelson_certificate_expiration_timestamp_seconds",
+	"keelson_uncompared_nodes_total", "keelson_relaying", "keelson_certificate_expiration_timestamp_seconds",
 	"etcd_network_peer_round_trip_time_seconds", "keelson_disk_full", "keelson_disk_free_bytes", "keelson_disk_total_bytes", "keelson_disk_reserve_bytes",
 }
 
