@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/bbolt"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -139,9 +140,14 @@ func TestRunning(t *testing.T) {
 	if _, err := connect(t, srv).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
+	// The server is paused, or its own writes would count as changes.
+	testaid.Must(t, syscall.Kill(srv.PID(), syscall.SIGSTOP))
+	_, err := syscall.Wait4(srv.PID(), nil, syscall.WUNTRACED, nil)
+	testaid.Must(t, err)
 	for _, args := range [][]string{{}, {"--force"}} {
 		refused(t, dataDir(srv), fmt.Sprintf("pid %d", srv.PID()), append([]string{file, "--data-dir", dataDir(srv)}, args...)...)
 	}
+	testaid.Must(t, syscall.Kill(srv.PID(), syscall.SIGCONT))
 	got, err := connect(t, srv).Get(t.Context(), "k")
 	if err != nil || len(got.Kvs) != 1 {
 		t.Errorf("%v, %v", got, err)
