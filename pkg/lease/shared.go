@@ -39,7 +39,7 @@ type Notes interface {
 	NoteLeases(ctx context.Context, left map[int64]time.Duration) error
 
 	// LeaseLeft returns the time that a lease has left, as far as anybody has
-	// noted it.
+	// noted it. A renewal sets no limit until the primary lessor has noted a time.
 	LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error)
 
 	// ForgetLeases drops the notes on leases that are revoked.

@@ -50,7 +50,7 @@ type SQL struct {
 	Newest        string // -> seq of the last row
 	Instances     string // seconds -> number of reports within that time of now
 	Expired       string // -> lease
-	TimeLeft      string // lease, the same lease -> seconds, or NULL without a deadline
+	TimeLeft      string // lease, the same lease -> seconds or NULL, whether the lessor has stored a deadline or an expiry
 	TimesLeft     string // -> lease, seconds; for all deadlines and renewals
 	Behind        string // instance, seconds -> lowest seq in the others' reports since then
 	DeleteFuture  string // instance, seconds; deletes the others' reports dated further ahead

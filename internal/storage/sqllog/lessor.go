@@ -166,9 +166,13 @@ func (l *Log) storeDeadlines(ctx context.Context, left map[int64]time.Duration) 
 // LeaseLeft implements lease.Notes.
 func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error) {
 	var seconds *float64
-	err = l.QueryRow(ctx, l.SQL.TimeLeft, id, id).Scan(&seconds)
+	var byLessor bool
+	err = l.QueryRow(ctx, l.SQL.TimeLeft, id, id).Scan(&seconds, &byLessor)
 	if err != nil || seconds == nil {
 		return 0, false, err
+	}
+	if !byLessor { // it may have renewed the lease in its memory
+		return sharedlog.MaxLeft, true, nil
 	}
 	return sharedlog.Left(*seconds), true, nil
 }

@@ -61,8 +61,9 @@ const (
 	orPostpone      = " ON DUPLICATE KEY UPDATE keelson_deadline.until = GREATEST(keelson_deadline.until, VALUES(until))"
 	selectTimesLeft = "SELECT lease, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), until) / 1e6 FROM (" +
 		"SELECT lease, until FROM keelson_renewal WHERE NOT expired UNION ALL SELECT lease, until FROM keelson_deadline) n"
-	selectTimeLeft = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6 FROM (" +
-		"SELECT until FROM keelson_renewal WHERE lease = ? UNION ALL SELECT until FROM keelson_deadline WHERE lease = ?) n"
+	selectTimeLeft = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6, COALESCE(MAX(by_lessor), FALSE) FROM (" +
+		"SELECT until, expired AS by_lessor FROM keelson_renewal WHERE lease = ? " +
+		"UNION ALL SELECT until, TRUE FROM keelson_deadline WHERE lease = ?) n"
 
 	deleteDeadlines = "DELETE FROM keelson_deadline WHERE lease IN "
 	deleteRenewals  = "DELETE FROM keelson_renewal WHERE lease IN "

@@ -91,9 +91,9 @@ const (
 
 	selectTimesLeft = "SELECT lease, extract(epoch FROM until - now())::double precision FROM (" + selectDeadlines + ") n"
 
-	selectTimeLeft = `SELECT extract(epoch FROM max(until) - now())::double precision FROM (
-			SELECT until FROM keelson.renewal WHERE lease = $1
-			UNION ALL SELECT until FROM keelson.deadline WHERE lease = $2
+	selectTimeLeft = `SELECT extract(epoch FROM max(until) - now())::double precision, coalesce(bool_or(by_lessor), false) FROM (
+			SELECT until, expired AS by_lessor FROM keelson.renewal WHERE lease = $1
+			UNION ALL SELECT until, true FROM keelson.deadline WHERE lease = $2
 		) n`
 
 	forgetLeases = `WITH shown AS (DELETE FROM keelson.deadline WHERE lease = ANY($1))

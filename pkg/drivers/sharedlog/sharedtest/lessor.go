@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // lead: only one instance leads at a time. After the death of the leader, another one
@@ -130,6 +132,18 @@ func (s *Suite[L]) notes(t *testing.T) {
 		t.Fatalf("RenewLease: %v, %v", ok, err)
 	}
 	check(1, 59*time.Minute, time.Hour)
+
+	// A lessor that stores no deadlines may have renewed the lease since.
+	for _, id := range []int64{3, 4} {
+		if ok, err := other.RenewLease(ctx, id, 0); err != nil || !ok {
+			t.Fatalf("RenewLease: %v, %v", ok, err)
+		}
+	}
+	check(3, sharedlog.MaxLeft, sharedlog.MaxLeft)
+	if left, err := log.ExpireLeases(ctx, []int64{4}); err != nil || len(left) != 0 {
+		t.Fatalf("ExpireLeases: %v, %v", left, err)
+	}
+	check(4, 0, 0)
 }
 
 // clockGoesBack: the clock of a server was ahead, and another server has taken over. The
