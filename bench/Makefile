@@ -161,7 +161,7 @@ failovers: ## the part of gray that counts the writes which fail when the leader
 
 .PHONY: slowdb
 slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (7 minutes)
-	$(BENCH_RUN) ./slowdb $(BENCH_FLAGS) -readme README.md
+	$(BENCH_RUN) ./slowdb -readme README.md
 
 .PHONY: witness
 witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)
