@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/backup/purger"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -58,7 +59,7 @@ type backend struct {
 	now       atomic.Pointer[moment]
 	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
 	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
-	purges    purgeService
+	purges    *purger.Server
 
 	endKeeping, endWorkers context.CancelFunc
 	keeping, workers       errgroup.Group
@@ -87,7 +88,6 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
-	b.purges.backend = b
 	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
 	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
 	var err error
@@ -98,6 +98,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		_, b.memberID = b.node.IDs()
 	}
 	b.history = b.newHistory()
+	b.purges = b.newPurgeServer()
 	log, err := b.data.Open(ctx, nil)
 	if err != nil {
 		return nil, errors.Join(err, b.data.Close())

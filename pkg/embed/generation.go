@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/backup/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -33,7 +34,7 @@ type generation struct {
 
 	failed chan error // why it cannot go on; has room for one
 
-	purger *purger
+	purger *purger.Purger
 
 	// Each context ends one step of the stop.
 	endHub, endWorkers, endStore context.CancelFunc
@@ -45,9 +46,7 @@ type generation struct {
 }
 
 func (b *backend) newGeneration(data driver.Log) *generation {
-	g := &generation{backend: b, data: data, failed: make(chan error, 1)}
-	g.purger = newPurger(g)
-	return g
+	return &generation{backend: b, data: data, failed: make(chan error, 1), purger: b.purges.NewPurger(data)}
 }
 
 // load builds the index from the data and whatever lives on it.
@@ -84,7 +83,7 @@ func (g *generation) load(ctx context.Context) error {
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,
 		Archive:        b.history,
-		Purges:         &g.purger.ledger,
+		Purges:         g.purger.Ledger(),
 		Now:            b.set.Now,
 	})
 	if err != nil {
@@ -102,7 +101,7 @@ func (g *generation) load(ctx context.Context) error {
 		g.lessor.GrantedAt(l.ID, l.TTL, l.Owner, l.Seq)
 	}
 	current, compacted := s.Revision()
-	g.purger.base = current
+	g.purger.Loaded(s)
 	b.log.WithFields(map[string]any{
 		"revision": current, "compacted": max(compacted, 0), "bytes": s.Size().Total, "took": time.Since(start).Round(time.Millisecond).String(),
 	}).Info("loaded the data")
@@ -128,7 +127,7 @@ func (g *generation) applied(a store.Applied) {
 		g.lessor.Revoked(id)
 	}
 	g.hub.Publish(a.Revision, a.Events, a.NoPrev)
-	g.purger.notice(a)
+	g.purger.Notice(a)
 	if a.AuthChanged {
 		g.hub.Recheck()
 	}
@@ -180,7 +179,7 @@ func (g *generation) run() {
 		return nil
 	})
 	g.workersDone.Go(func() error {
-		g.purger.run(workers)
+		g.purger.Run(workers)
 		return nil
 	})
 	g.workersDone.Go(func() error {

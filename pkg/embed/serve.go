@@ -47,7 +47,7 @@ func (s *Server) build() error {
 	cfg := server.Config{
 		Data:                 current{s.backend},
 		Report:               s.reporter.Report,
-		Purges:               &s.backend.purges,
+		Purges:               s.backend.purges,
 		Leader:               s.backend.leader,
 		CheckJobs:            s.backend.jobs.Check,
 		CheckWrites:          s.backend.checkWrites,

@@ -54,19 +54,23 @@ var wallClock = map[string]string{
 	"embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
 	"cluster/restore.go:UnixMilli":          "when a backup was written, to find the newest; no deadline depends on it",
 	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
-	"embed/purge.go:Local":                  "the type ledger.Local, which is no time",
-	"embed/purgeledger.go:Local":            "the same",
-	"embed/purgeledger.go:Unix":             "whether data is older than a purge, by stored times; no deadline depends on it",
 	"raftlog/force.go:Unix":                 "when the revision was raised, for people",
 	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
 	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",
+
+	"../internal/backup/purger/purger.go:Local": "the type ledger.Local, which is no time",
+	"../internal/backup/purger/ledger.go:Local": "the same",
+	"../internal/backup/purger/ledger.go:Unix":  "whether data is older than a purge, by stored times; no deadline depends on it",
 }
 
 // TestNoWallClock checks that the list is complete.
 func TestNoWallClock(t *testing.T) {
 	found := map[string]bool{}
 	root := filepath.Join("..", "..", "pkg")
-	for _, dir := range []string{"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind", "../internal/cluster/raftpeer"} {
+	for _, dir := range []string{
+		"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind",
+		"../internal/cluster/raftpeer", "../internal/backup/purger",
+	} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("there is no source in %s: %v", dir, err)

@@ -1,9 +1,8 @@
-package embed
+package purger
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -14,41 +13,13 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // exchangeTimeout limits the wait for another node, and for this server's ledger.
 const exchangeTimeout = 3 * time.Second
 
-// purgeService implements purge.Server across generations.
-type purgeService struct {
-	backend *backend
-	kv      purge.KV
-	known   purge.List // for the next generation, whose database may have lost them; belongs to the running purger
-}
-
-// Attach implements purge.Server.
-func (s *purgeService) Attach(kv purge.KV) { s.kv = kv }
-
-// Exchange implements purge.Server.
-func (s *purgeService) Exchange(ctx context.Context, erased map[string]int64) (state purge.State, _ error) {
-	g, err := s.backend.generation(ctx)
-	if err != nil {
-		return state, err
-	}
-	g.purger.noteErased(erased)
-	select {
-	case <-g.purger.started:
-	case <-time.After(exchangeTimeout):
-		return state, fmt.Errorf("%w: this server has not caught up yet", store.ErrUnavailable)
-	}
-	state.InForce, err = g.store.Purges(ctx)
-	state.Erased, state.Foreign = g.purger.noteErased(nil), g.purger.ledger.Foreign()
-	return state, err
-}
-
 // noteErased adds to the known progress of the nodes, and returns all of it.
-func (p *purger) noteErased(heard map[string]int64) map[string]int64 {
+func (p *Purger) noteErased(heard map[string]int64) map[string]int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, revision := range heard {
@@ -61,8 +32,8 @@ func (p *purger) noteErased(heard map[string]int64) map[string]int64 {
 }
 
 // catchUp prepares the first call of work. A node can judge no purge before it has its cluster's data.
-func (p *purger) catchUp(ctx context.Context) (err error) {
-	if p.backend.node != nil {
+func (p *Purger) catchUp(ctx context.Context) (err error) {
+	if p.server.Node != nil {
 		if err := p.store.Fence(ctx); err != nil {
 			return err
 		}
@@ -71,15 +42,15 @@ func (p *purger) catchUp(ctx context.Context) (err error) {
 	if p.name, err = p.data.Name(ctx); err != nil {
 		return err
 	}
-	place := p.backend.set.place
-	p.local, p.lost = ledger.Local{Dir: place.Directory(), Blobs: place.History()}, p.backend.purges.known
+	place := p.server.Place
+	p.local, p.lost = ledger.Local{Dir: place.Directory(), Blobs: place.History()}, p.server.known
 	_ = p.loadLocal(ctx) // reapply tries again
 	close(p.started)
 	return nil
 }
 
 // loadLocal reads the ledger beside the data.
-func (p *purger) loadLocal(ctx context.Context) error {
+func (p *Purger) loadLocal(ctx context.Context) error {
 	if p.loaded {
 		return nil
 	}
@@ -97,7 +68,7 @@ func (p *purger) loadLocal(ctx context.Context) error {
 }
 
 // learn takes the purges that have been in force in this data. Those that still fit it need no key.
-func (p *purger) learn(s purge.State) {
+func (p *Purger) learn(s purge.State) {
 	p.ledger.Reject(s.Foreign)
 	p.ledger.Offer(s.InForce...)
 	p.lost = slices.Concat(p.lost, s.InForce, s.Lost).Except(p.ledger.Foreign())
@@ -105,7 +76,7 @@ func (p *purger) learn(s purge.State) {
 }
 
 // predates reports whether the data may be from before a time. Versions from a snapshot have no time, so they may.
-func (p *purger) predates(ctx context.Context, at time.Time) bool {
+func (p *Purger) predates(ctx context.Context, at time.Time) bool {
 	if p.oldest == nil {
 		revision, written, err := p.store.Oldest(ctx)
 		if err != nil {
@@ -120,21 +91,20 @@ func (p *purger) predates(ctx context.Context, at time.Time) bool {
 }
 
 // exchange returns the states of the other nodes that answer, and whether they and this one are a majority.
-func (p *purger) exchange(ctx context.Context) (states []purge.State, majority bool) {
-	peers, ok := p.backend.node.(hasPeers)
-	if !ok {
+func (p *Purger) exchange(ctx context.Context) (states []purge.State, majority bool) {
+	if p.server.ControlConn == nil {
 		return nil, true
 	}
 	ctx, cancel := context.WithTimeout(health.AsNode(ctx), exchangeTimeout)
 	defer cancel()
-	members := p.backend.node.Members()
+	members := p.server.Node.Members()
 	answers := make(chan purge.State, len(members))
 	var asking sync.WaitGroup
 	for _, m := range members {
-		if m.ID == p.backend.memberID {
+		if m.ID == p.server.MemberID {
 			continue
 		}
-		if conn := peers.ControlConn(m.ID); conn != nil {
+		if conn := p.server.ControlConn(m.ID); conn != nil {
 			asking.Go(func() {
 				if s, err := ledger.Exchange(ctx, conn, p.noteErased(nil)); err == nil {
 					answers <- s
@@ -151,7 +121,7 @@ func (p *purger) exchange(ctx context.Context) (states []purge.State, majority b
 }
 
 // askNodes learns of the purges whose keys were deleted while this node was away.
-func (p *purger) askNodes(ctx context.Context) error {
+func (p *Purger) askNodes(ctx context.Context) error {
 	if p.informed {
 		return nil
 	}
@@ -167,23 +137,23 @@ func (p *purger) askNodes(ctx context.Context) error {
 }
 
 // announce lets the other nodes vouch for this one while it is stopped.
-func (p *purger) announce(ctx context.Context) {
-	if p.backend.node != nil {
-		p.noteErased(map[string]int64{health.FormatID(p.backend.memberID): p.state.Done})
+func (p *Purger) announce(ctx context.Context) {
+	if p.server.Node != nil {
+		p.noteErased(map[string]int64{health.FormatID(p.server.MemberID): p.state.Done})
 		p.exchange(ctx) // a node that misses it asks at its start
 	}
 }
 
 // reapply gathers the store's purges from all places that keep them, and renews those that the data lacks. It does not
 // matter how they were lost: by a restore, a rollback, a repair or a failover.
-func (p *purger) reapply(ctx context.Context) error {
+func (p *Purger) reapply(ctx context.Context) error {
 	loadErr := p.loadLocal(ctx)
 	askErr := p.askNodes(ctx)
 	have, err := p.store.Purges(ctx)
 	if err != nil {
 		return err
 	}
-	found, findErr := p.backend.set.backups.FindPurges(ctx, p.name, have, func(at time.Time) bool { return p.predates(ctx, at) })
+	found, findErr := p.server.Backups.FindPurges(ctx, p.name, have, func(at time.Time) bool { return p.predates(ctx, at) })
 	p.lost = slices.Concat(p.lost, found).Without(have)
 	for len(p.lost) > 0 && err == nil && p.store.Position() > 0 { // data without writes must stay so, for --restore-if-empty
 		err = p.renew(ctx, p.lost[0])
@@ -201,7 +171,7 @@ func (p *purger) reapply(ctx context.Context) error {
 }
 
 // renew records a purge again, unless this server has only lagged behind.
-func (p *purger) renew(ctx context.Context, lost purge.Purge) error {
+func (p *Purger) renew(ctx context.Context, lost purge.Purge) error {
 	if err := p.store.Fence(ctx); err != nil {
 		return err
 	}
@@ -210,7 +180,7 @@ func (p *purger) renew(ctx context.Context, lost purge.Purge) error {
 	if err != nil || len(purge.List{lost}.Without(have)) == 0 {
 		return err
 	}
-	kv := p.backend.purges.kv
+	kv := p.server.kv
 	current, err := kv.Current(ctx, &lost)
 	if err != nil {
 		return err
@@ -220,14 +190,14 @@ func (p *purger) renew(ctx context.Context, lost purge.Purge) error {
 	if err := kv.Record(ctx, &lost, revision); err != nil {
 		return err
 	}
-	p.backend.log.WithFields(logrus.Fields{"first-key": lost.Ranges[0].From, "current-again": len(revived)}).
+	p.server.Log.WithFields(logrus.Fields{"first-key": lost.Ranges[0].From, "current-again": len(revived)}).
 		Warn("the data had lost a purge, which applies again; keelson status names the objects whose purged values are current again")
 	return p.store.Fence(ctx) // so that the ledger has it before it leaves the lost ones
 }
 
 // save keeps the purges in memory, beside the data and beside the backups. It writes only what has changed.
-func (p *purger) save(ctx context.Context, purges purge.List) (err error) {
-	p.backend.purges.known = slices.Concat(purges, p.lost)
+func (p *Purger) save(ctx context.Context, purges purge.List) (err error) {
+	p.server.known = slices.Concat(purges, p.lost)
 	s := purge.State{Data: p.name, InForce: purges, Lost: p.lost, Foreign: p.ledger.Foreign(), Erased: p.noteErased(nil)}
 	switch {
 	case s.IsEmpty():
@@ -236,5 +206,5 @@ func (p *purger) save(ctx context.Context, purges purge.List) (err error) {
 	default:
 		err = errors.New("the records beside the data cannot be read")
 	}
-	return errors.Join(err, p.backend.set.backups.KeepPurges(ctx, p.name, purges))
+	return errors.Join(err, p.server.Backups.KeepPurges(ctx, p.name, purges))
 }

@@ -1,0 +1,60 @@
+// Package purger carries out purges on a running server. It erases the purged versions from the server's files, keeps each
+// purge beside the data and the backups, and renews the purges that the data has lost.
+//
+// A Server lives as long as the process. Each generation of the data has its own Purger.
+package purger
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/sirupsen/logrus"
+	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// Server implements purge.Server across generations. Its exported fields are set once, before the first call.
+type Server struct {
+	Log     *logrus.Entry
+	Place   datastore.Place
+	DataDir string           // holds the copies of replaced data if Place has no directory; may be empty
+	History *archive.Archive // nil if this server keeps none
+	Backups *service.Service
+
+	// Serving returns the purger of the generation that serves, and waits while one is being loaded.
+	Serving func(context.Context) (*Purger, error)
+
+	// These are for a node of a cluster.
+	Node        datastore.Node
+	MemberID    uint64
+	ControlConn func(id uint64) *grpc.ClientConn
+
+	kv    purge.KV
+	known purge.List // for the next generation, whose database may have lost them; belongs to the running purger
+}
+
+// Attach implements purge.Server.
+func (s *Server) Attach(kv purge.KV) { s.kv = kv }
+
+// Exchange implements purge.Server.
+func (s *Server) Exchange(ctx context.Context, erased map[string]int64) (state purge.State, _ error) {
+	p, err := s.Serving(ctx)
+	if err != nil {
+		return state, err
+	}
+	p.noteErased(erased)
+	select {
+	case <-p.started:
+	case <-time.After(exchangeTimeout):
+		return state, fmt.Errorf("%w: this server has not caught up yet", store.ErrUnavailable)
+	}
+	state.InForce, err = p.store.Purges(ctx)
+	state.Erased, state.Foreign = p.noteErased(nil), p.ledger.Foreign()
+	return state, err
+}
