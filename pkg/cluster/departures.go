@@ -2,36 +2,44 @@ package cluster
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/pkg/auth"
 )
 
-// followDepartures lets the leader remove the members whose Kubernetes Nodes were deleted.
-func (n *Node) followDepartures(ctx context.Context) {
-	var tracker departure.Tracker
+// departures lets the leader remove the members whose Kubernetes Nodes were deleted.
+type departures struct {
+	node    *Node
+	tracker departure.Tracker // belongs to run
+	notes   atomic.Pointer[[]string]
+}
+
+func (d *departures) run(ctx context.Context) {
+	n := d.node
 	var limit jobs.Limiter
 	for jobs.Sleep(ctx, departure.Interval) {
 		if !n.newest().Status().Leads || n.WaitsFor() != "" {
-			tracker = departure.Tracker{}
-			n.departures.Store(nil)
+			d.tracker = departure.Tracker{}
+			d.notes.Store(nil)
 			continue
 		}
-		if err := n.stepDepartures(ctx, &tracker); err != nil && ctx.Err() == nil && limit.Allow(err.Error(), jobs.Never) {
+		if err := d.step(ctx); err != nil && ctx.Err() == nil && limit.Allow(err.Error(), jobs.Never) {
 			n.log.WithError(err).Info("cannot match the members with Kubernetes' Nodes yet; trying again")
 		}
 	}
 }
 
-func (n *Node) stepDepartures(ctx context.Context, tracker *departure.Tracker) error {
+func (d *departures) step(ctx context.Context) error {
+	n := d.node
 	ctx, cancel := context.WithTimeout(auth.Internal(ctx), joinTimeout)
 	defer cancel()
 	st, err := n.server.Serving(ctx)
 	if err != nil {
 		return err
 	}
-	notes, err := tracker.Step(ctx, st, departure.Cluster{
+	notes, err := d.tracker.Step(ctx, st, departure.Cluster{
 		Voters:    n.voters(),
 		Witnesses: usableWitnesses(n.newest()),
 		IsDown:    func(id uint64) bool { return id != n.id.Node && n.peers.HeardSince(id).IsZero() },
@@ -43,13 +51,13 @@ func (n *Node) stepDepartures(ctx context.Context, tracker *departure.Tracker) e
 			return nil
 		},
 	})
-	n.departures.Store(&notes)
+	d.notes.Store(&notes)
 	return err
 }
 
 // Departures describes the members whose Kubernetes Nodes were deleted, for keelson status. Only the leader knows them.
 func (n *Node) Departures() []string {
-	if notes := n.departures.Load(); notes != nil {
+	if notes := n.departures.notes.Load(); notes != nil {
 		return *notes
 	}
 	return nil

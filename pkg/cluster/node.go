@@ -73,7 +73,7 @@ type Node struct {
 	process    string // random
 	routes     routes
 	seated     atomic.Bool // the data directory is not a copy; see package seat
-	departures atomic.Pointer[[]string]
+	departures departures
 
 	neighbors neighbors
 	notes     dutyNotes
@@ -223,7 +223,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	}
 	if n.set.automatic {
 		n.running.Go(func() { n.relocate(ctx) })
-		n.running.Go(func() { n.followDepartures(ctx) })
+		n.running.Go(func() { n.departures.run(ctx) })
 	}
 	if len(n.set.Join) > 0 {
 		n.running.Go(func() { failed(n.watchRivals(ctx)) })

@@ -61,6 +61,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
 		process: rand.Text(), routes: routes{hinted: make(chan struct{}, 1)},
 	}
+	n.departures.node = n
 	n.waitsFor.Store(new(waitsForLeader))
 	if err := n.checkClaimed(); err != nil {
 		return nil, err
