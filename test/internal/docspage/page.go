@@ -7,7 +7,7 @@
 //
 // A command runs exactly as it is on the page. Text that must differ here (host names,
 // paths, omissions) is in the machine's table. A command with other such text fails, and
-// so does a command that no test takes.
+// so does a command that no test takes. Blocks fenced as "output" or "mermaid" have no commands.
 package docspage
 
 import (
@@ -44,6 +44,8 @@ var (
 	span    = regexp.MustCompile("`([^`]+)`")
 	spaces  = regexp.MustCompile(`\s+`)
 	file    = regexp.MustCompile("(?ms)^```[a-z]+\n(.*?)^```$")
+	// illustration matches sample output or a diagram, also in a numbered step.
+	illustration = regexp.MustCompile("(?ms)^ *```(output|mermaid)\n.*?^ *```$")
 	// inText matches a command in the text: a program with arguments. kill, make, and
 	// names without arguments do not count.
 	inText = regexp.MustCompile(`^(keelson|etcdctl|etcdutl|systemctl|runuser|chown|aws|k3s|pg_dump|pg_restore|psql|sqlite3|curl) \S`)
@@ -111,6 +113,7 @@ func commands(text string) (all []command) {
 		}
 		prose.Reset()
 	}
+	text = illustration.ReplaceAllString(text, "")
 	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
 		line = strings.TrimRight(line, "\n")
 		inBlock, indented := strings.CutPrefix(line, "    ")
