@@ -21,19 +21,16 @@ func TestReadme(t *testing.T) {
 	page := docspage.Open(t, "README.md")
 	page.Leave(t, "it runs the other tests", "Start", "make test")
 	page.Leave(t, "TestOwnCluster of test/transfer has control planes", "Look at your own cluster", "sudo ./keelson log -A --summary")
-	address := docspage.Addresses(t, 1)[0]
+	page.Leave(t, "TestKubernetesPage of test/packages runs one on the socket", "Start", "kube-apiserver --etcd-servers=unix:///tmp/keelson.sock")
 	m := docspage.NewMachine(t, []string{"etcdctl"})
-	// README.md starts keelson without flags, but the default port and directory may be
-	// in use here.
-	m.Setenv("KEELSON_LISTEN_CLIENT_URLS", "http://"+address+":2379")
-	m.Setenv("KEELSON_DATA_DIR", m.Path("/default.keelson"))
-	m.Setenv("ETCDCTL_ENDPOINTS", "http://"+address+":2379")
+	m.Mkdir("/tmp")
+	m.Export("export ETCDCTL_ENDPOINTS=unix:///tmp/keelson.sock")
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	m.Dir = root
 	m.Serve(page.Take(t, "Start", "make build && bin/keelson"))
-	m.Run(page.Take(t, "Start", "etcdctl put"))
-	if out := m.Run(page.Take(t, "Start", "etcdctl get")); out != "greeting\nhello\n" {
+	m.Run("etcdctl put greeting hello")
+	if out := m.Run("etcdctl get greeting"); out != "greeting\nhello\n" {
 		t.Errorf("it prints %q", out)
 	}
 	followDemo(t, page, root)
