@@ -93,6 +93,7 @@ func damageCommands(t *testing.T) []string {
 	testaid.Must(t, err)
 	_, text, _ := strings.Cut(string(page), "# A damaged object\n")
 	text, _, _ = strings.Cut(text, "\n##")
+	text = strings.ReplaceAll(text, "ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock ", "") // the shell has the test's server
 	var commands []string
 	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {

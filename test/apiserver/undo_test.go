@@ -162,7 +162,7 @@ func TestUndo(t *testing.T) {
 		i.run(take("keelson undo --exclude")+" --dry-run", at.Format("15:04:05 JST ("), changed.Format("15:04:05\n"), "because of --exclude", "~revert")
 		row := i.row(i.run("keelson log -n shop --operations"), "ci changed")
 		for _, command := range []string{take("keelson log --operation"), take("keelson undo --operation") + " --dry-run"} {
-			i.run(strings.Replace(command, " --operation=48230", row, 1), "web -n shop", "~settings")
+			i.run(strings.Replace(command, " --operation=12", row, 1), "web -n shop", "~settings")
 		}
 		i.run(take("keelson undo deploy/web"), `image: "web:1.29" → "web:1.28"`, "~settings")
 		undo := take("keelson undo -n shop")

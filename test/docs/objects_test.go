@@ -11,7 +11,7 @@ import (
 
 // The sections of docs/objects.md.
 const (
-	objectsTop   = "Objects, their history, and undelete"
+	objectsTop   = "Inspecting objects"
 	objectsWhere = "Where they look"
 	objectsBack  = "Further back"
 	objectsNames = "Names"
@@ -24,9 +24,9 @@ func TestObjectsPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/objects.md")
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "http://10.0.0.1:2379", "$ETCDCTL_ENDPOINTS", "48230", "9", "/registry/", "${PREFIX}")
-	m.Mkdir("/var/lib", "/run", "/backup")
-	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
-	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
+	m.Mkdir("/var/lib", "/run/keelson", "/backup")
+	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/keelson/keelson.sock"))
+	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/keelson/keelson.sock")
 	put := func(key, kind, metadata string) {
 		name := key[strings.LastIndex(key, "/")+1:]
 		version := "v1"
@@ -61,7 +61,6 @@ func TestObjectsPage(t *testing.T) {
 	says(objectsTop, "keelson check", "2 objects, revision 5: all is well")
 	says(objectsNames, "keelson get --raw", "plain")
 	says(objectsNames, "keelson ls --raw", "config/app")
-	page.Leave(t, "it is what the first one prints", objectsTop, "$ keelson log", "REVISION", "48211", "48230", "48235")
 
 	m.Run("keelson snapshot save backup.db --endpoints=$ETCDCTL_ENDPOINTS")
 	m.Run("cp backup.db /backup/")
@@ -89,7 +88,7 @@ func TestObjectsPage(t *testing.T) {
 	if out, err := m.Try("keelson check --objects"); err == nil || !strings.Contains(out, "docs/objects.md#a-damaged-record") {
 		t.Errorf("check of a damaged record: %v\n%s", err, out)
 	}
-	m.Run(page.Take(t, "A damaged record", "etcdctl del") + ` "$PREFIX"ranges/servicenodeports`)
+	m.Run(page.Take(t, "A damaged record", "ETCDCTL_ENDPOINTS="))
 
 	testaid.Must(t, server.Stop())
 	says(objectsWhere, "keelson ls", "no objects found at revision 14")

@@ -17,11 +17,11 @@ func TestPurgePage(t *testing.T) {
 	m.Setenv("PREFIX", "/registry/")
 	server := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock --history-retention=1h")
 	m.Run(`for value in leaked rotated; do etcdctl put "$PREFIX"secrets/shop/db $value; done`)
-	out := m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop --dry-run"))
-	out += m.Run(page.Take(t, "Purging past versions", "keelson purge secret/db -n shop") + " --yes")
-	out += m.Run(page.Take(t, "Purging past versions", "keelson purge secrets -A") + " --yes")
+	out := m.Run(page.Take(t, "Purge a Secret", "keelson purge secret/db -n shop --dry-run"))
+	out += m.Run(page.Take(t, "Purge a Secret", "keelson purge secret/db -n shop") + " --yes")
+	out += m.Run(page.Take(t, "Purge a Secret", "keelson purge secrets -A") + " --yes")
 	out += m.Run(page.Take(t, "What it erases", "keelson status"))
-	out += m.Run("keelson log secret/db -n shop")
+	out += m.Run(page.Take(t, "Purge a Secret", "keelson log"))
 	if !testaid.Shows(t, out, "Dry run", "Purged.", "1 version purged", "~purged values") {
 		t.Error(out)
 	}

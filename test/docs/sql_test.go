@@ -25,12 +25,12 @@ func TestSQLPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/sql.md")
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "<revision>", "4")
-	m.Mkdir("/var/lib", "/run")
-	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/k.sock"))
+	m.Mkdir("/var/lib", "/run/keelson")
+	m.Export(page.Take(t, sqlErase, "export ETCDCTL_ENDPOINTS="))
 	m.Setenv("PREFIX", "/registry/secrets/")
 	serve := func(datastore string) *harness.Process {
 		m.Setenv("KEELSON_DATASTORE", datastore)
-		p := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/k.sock")
+		p := m.Serve("keelson --data-dir=/var/lib/keelson --listen-client-urls=unix:///run/keelson/keelson.sock")
 		m.Run(`etcdctl put "$PREFIX"app abc && etcdctl put secret TOPSECRET && etcdctl del secret`)
 		return p
 	}
@@ -72,7 +72,8 @@ func TestSQLPage(t *testing.T) {
 	// The copy's transaction is still open while the client's "system" writes.
 	set := regexp.MustCompile(`SET SESSION [^\x60]+`).FindString(docspage.Read(t, "docs/sql.md"))
 	rows, err := my.Query("USE keelson; " + set + "; BEGIN; CREATE TEMPORARY TABLE copy AS SELECT * FROM keelson_live;\n" +
-		"system " + m.Path("/bin/etcdctl") + " --endpoints=unix://" + m.Path("/run/k.sock") + " --dial-timeout=2m --command-timeout=2m put during copy\n")
+		"system " + m.Path("/bin/etcdctl") + " --endpoints=unix://" + m.Path("/run/keelson/keelson.sock") +
+		" --dial-timeout=2m --command-timeout=2m put during copy\n")
 	if err != nil || strings.Join(rows, "") != "OK" {
 		t.Errorf("a write during a copy: %q, %v", rows, err)
 	}

@@ -30,9 +30,9 @@ func TestUndeletePage(t *testing.T) {
 	}
 	prints(page.Take(t, "Which objects are restored", "keelson undelete ns/shop --include"), "ConfigMap")
 	prints(page.Take(t, "Restore with kubectl", "keelson undelete ns/shop"), "Namespace")
-	m.Run(page.Take(t, "Undelete", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS && etcdctl compact 5")
+	m.Run(page.Take(t, "Before you start", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS && etcdctl compact 5")
 	prints("keelson undelete ns/shop --from=now.db", "Namespace")
-	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "Undelete", "keelson undelete ns/shop --apply")
-	page.Leave(t, "TestObjectsPage lists deletions", "Undelete", "keelson undelete")
+	page.Leave(t, "TestUndeleteApply of test/apiserver has a control plane", "", "keelson undelete ns/shop --apply")
+	page.Leave(t, "TestObjectsPage lists deletions", "", "keelson undelete")
 	testaid.Must(t, server.Stop())
 }
