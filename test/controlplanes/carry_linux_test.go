@@ -2,6 +2,7 @@ package controlplanes
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -75,7 +76,7 @@ func (r *rig) tuneEtcd(flags ...string) {
 // rollBackKeelson follows docs/upgrading.md to the previous release, and then reinstalls this one.
 func (n *node) rollBackKeelson() {
 	commands, _ := docspage.Commands(docspage.Read(n.t, "docs/upgrading.md"))
-	n.run(commands[0])
+	n.run(commands[slices.IndexFunc(commands, func(c string) bool { return strings.HasPrefix(c, "settings=") })])
 	n.host("install " + harness.PreviousBinary(n.t) + " bin/earlier")
 	n.run("cd " + n.dir + "/bin; systemctl stop keelson; mount --bind earlier keelson; systemctl start keelson")
 	n.run("etcdctl --endpoints=unix:///run/keelson/keelson.sock --command-timeout=1m put /earlier yes")

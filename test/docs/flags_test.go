@@ -54,6 +54,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/undelete.md":                    {"test/docs/undelete_test.go", "TestUndeletePage"},
 	"docs/upgrading.md":                   {"test/docs/upgrading_test.go", "TestReleasedRollback"},
 
+	"docs/earlier-builds.md":    {"test/docs/upgrading_test.go", "TestReleasedRollback"},
 	"docs/two-nodes.md":         {"test/docs/twonodes_test.go", "TestTwoNodesPage"},
 	"docs/continuous-backup.md": {"internal/backup/manual_test.go", "TestContinuousBackupPage"},
 

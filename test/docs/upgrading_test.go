@@ -25,7 +25,7 @@ func TestReleasedRollback(t *testing.T) {
 
 func rollBackTo(t *testing.T, earlier string) {
 	const service = "keelson --config-file=/etc/keelson/keelson.yaml"
-	page := docspage.Open(t, "docs/upgrading.md", "Roll back")
+	page, old := docspage.Open(t, "docs/upgrading.md"), docspage.Open(t, "docs/earlier-builds.md", "Downgrade to such a build")
 	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", docspage.Addresses(t, 1)[0])}
 	installSettings(t, m.Machine)
 	m.Link("earlier", earlier)
@@ -49,22 +49,22 @@ func rollBackTo(t *testing.T, earlier string) {
 	})
 	m.Run("etcdctl put b before")
 
-	m.Run(page.Take(t, "", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
+	m.Run(page.Take(t, "Downgrade", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
 	testaid.Must(t, generated.Set(m.Path("/etc/keelson/keelson.yaml"), [][2]string{{"max-txn-ops", "500"}}))
 	m.Run("export KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml; " + page.Take(t, "", "settings=")) // no service is installed
 	m.Run("grep -x 'max-txn-ops: 500' /etc/keelson/keelson.yaml")
-	edit := page.Take(t, "", "sed ")
+	edit := old.Take(t, "", "sed ")
 	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
 		m.Run(edit)
 	}
 	m.systemctl(page.Take(t, "", "systemctl restart"), service)
 	m.systemctl(page.Take(t, "", "systemctl stop"), service)
-	m.Run(page.Take(t, "", "dpkg "))
+	m.Run(page.Take(t, "Downgrade", "dpkg "))
 	page.Take(t, "", "systemctl start keelson")
 	m.launch(service)
 	said := func(text string) bool { return strings.Contains(string(m.server.Log()), text) }
 	harness.Eventually(t, "the earlier version serves or exits", func() bool { return said("ready to serve") || said("keelson: ") })
-	edit = page.Take(t, "", "sed ")
+	edit = old.Take(t, "", "sed ")
 	if said("--restore-if-empty needs --continuous-backup") {
 		m.Run(edit)
 		m.launch(service) // as Restart=always does
@@ -73,9 +73,13 @@ func rollBackTo(t *testing.T, earlier string) {
 	wantValues("2\nbefore\n")
 	m.Run("etcdctl put c after")
 
+	m.Run(page.Take(t, "Upgrade", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS")
+	page.Leave(t, "test/packages upgrades the package", "Upgrade", "dpkg ")
 	m.Link("keelson", harness.KeelsonBinary(t))
 	installSettings(t, m.Machine)
 	m.systemctl("systemctl restart keelson", service)
+	m.Run(page.Take(t, "Upgrade", "curl "))
+	m.Run(page.Take(t, "Upgrade", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
 	wantValues("2\nbefore\nafter\n")
 	testaid.Must(t, m.server.Stop())
 }
