@@ -49,7 +49,8 @@ func TestMySQLPage(t *testing.T) {
 	m.Setenv("KEELSON_LISTEN_CLIENT_URLS", "unix://"+m.Path("/run/a.sock")) // another program may use the default port here
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/a.sock"))
 	one := page.Take(t, mysqlTop, "keelson --name=a")
-	a := m.Serve(one)
+	testaid.Must(t, os.WriteFile(m.Path("/etc/keelson/keelson.yaml"), []byte(m.Here(page.File(t, mysqlTop))), 0o600))
+	a := m.Serve("unset KEELSON_DATASTORE; keelson --config-file=/etc/keelson/keelson.yaml")
 	b := m.Serve(strings.Replace(one, "=a", "=b", 1) + " --listen-client-urls=unix:///run/b.sock")
 	metricsAre(t, m.Run("curl --silent --unix-socket /run/b.sock http://localhost/metrics"), false)
 	m.Run("etcdctl put before 1")

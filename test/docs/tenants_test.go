@@ -1,9 +1,11 @@
 package docs
 
 import (
+	"os"
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -15,17 +17,21 @@ func TestTenantsPage(t *testing.T) {
 	page := docspage.Open(t, "docs/tenants.md")
 	addresses := docspage.Addresses(t, 2)
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.5", addresses[0], "10.0.0.6", addresses[1], " shop/", " $'\\x2f'shop/")
-	m.Mkdir("/var/lib")
+	m.Mkdir("/var/lib", "/etc/keelson", "/run/keelson")
 	ca := docspage.NewAuthority(t)
 	link(t, ca.CA, m.Path("ca.crt"))
-	ca.Issue(m.Path("server.crt"), m.Path("server.key"), false, addresses...)
+	link(t, ca.CA, m.Path("/etc/keelson/ca.crt"))
+	ca.Issue(m.Path("/etc/keelson/server.crt"), m.Path("/etc/keelson/server.key"), false, addresses...)
 	for _, user := range []string{"root", "shop"} {
 		ca.Issue(m.Path(user), m.Path(user+".key"), false) // the file's name is the common name
 		link(t, m.Path(user), m.Path(user+".crt"))
 	}
-	serve := page.Take(t, "", "keelson --data-dir=")
-	m.Serve(serve)
-	m.Serve(strings.NewReplacer("10.0.0.5", "10.0.0.6", "/var/lib/keelson", "/var/lib/second").Replace(serve))
+	settings := page.File(t, "Prepare the server")
+	second := strings.NewReplacer("10.0.0.5", "10.0.0.6", "keelson.sock", "second.sock").Replace(settings)
+	for name, text := range map[string]string{"first": settings, "second": second} {
+		testaid.Must(t, os.WriteFile(m.Path(name+".yaml"), []byte(m.Here(text)), 0o600))
+		m.Serve("keelson --config-file=" + name + ".yaml --data-dir=/var/lib/" + name)
+	}
 	m.Export(page.Take(t, "", "export"))
 	const here, there = "", "ETCDCTL_ENDPOINTS=https://10.0.0.6:2379 "
 	for _, server := range []string{here, there} {

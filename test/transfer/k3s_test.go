@@ -43,7 +43,6 @@ func TestK3s(t *testing.T) {
 	page := docspage.Open(t, "docs/migration.md", there, back)
 	dryRun, migrate, undo := page.Take(t, there, "keelson migrate --dry-run"), page.Take(t, there, "keelson migrate"), page.Take(t, back, "keelson migrate --back")
 	status := page.Take(t, there, "keelson status")
-	page.File(t, there) // the output
 	for _, old := range []string{"SQLite", "etcd"} {
 		t.Run(old, func(t *testing.T) {
 			k := newK3s(t, old)
