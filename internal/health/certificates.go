@@ -24,7 +24,7 @@ var renewals = map[string]string{
 func (r *Report) judgeExpiry(n *Node) {
 	for _, use := range slices.Sorted(maps.Keys(n.Certificates)) {
 		if left := n.Certificates[use].Sub(r.Time); left < certificateNotice {
-			r.add("certificate", n, fmt.Sprintf("The %s certificate of %s %s.", use, n.Label(), expiry(left)), cmp.Or(renewals[use], renewOwn))
+			r.add(CodeCertificate, n, fmt.Sprintf("The %s certificate of %s %s.", use, n.Label(), expiry(left)), cmp.Or(renewals[use], renewOwn))
 		}
 	}
 }
@@ -32,11 +32,11 @@ func (r *Report) judgeExpiry(n *Node) {
 // judgeClients only warns, since the client may have a new certificate for its next connection.
 func (r *Report) judgeClients(n *Node) {
 	if c := n.ExpiringClient; c != nil {
-		r.warn("client-certificate", n, fmt.Sprintf("the certificate of the client %q %s.", c.Subject, expiry(c.Expires.Sub(r.Time))),
+		r.warn(CodeClientCertificate, n, fmt.Sprintf("the certificate of the client %q %s.", c.Subject, expiry(c.Expires.Sub(r.Time))),
 			"Renew it, and restart that client. kubeadm does not renew it for you: see docs/kubernetes/kubeadm.md.")
 	}
 	if c := n.RefusedClient; c != nil {
-		r.warn("client-refused", n, fmt.Sprintf("the client %q will be refused when it reconnects: %s.", c.Subject, c.Refusal),
+		r.warn(CodeClientRefused, n, fmt.Sprintf("the client %q will be refused when it reconnects: %s.", c.Subject, c.Refusal),
 			"Give it a new certificate, and restart it. If you have replaced its CA, keep the old one in --trusted-ca-file until then.")
 	}
 }
@@ -47,7 +47,7 @@ func addLogin(ctx context.Context, r *Report, self *Node, roster driver.Roster) 
 	defer cancel()
 	if err := roster.CheckCertificates(ctx); err != nil {
 		cause := strings.Join(strings.Fields(err.Error()), " ") // pgx uses a line for each attempt
-		r.add("database-login", self, self.Label()+" will lose the database when it reconnects: "+cause+".",
+		r.add(CodeDatabaseLogin, self, self.Label()+" will lose the database when it reconnects: "+cause+".",
 			"Update the CA, certificate or password file that the database's URL names. keelson reads it without a restart.")
 	}
 }

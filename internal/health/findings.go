@@ -11,12 +11,15 @@ var findingsDesc = prometheus.NewDesc("keelson_findings",
 	[]string{"level", "code"}, nil)
 
 // finding has the labels of a series.
-type finding struct{ level, code string }
+type finding struct {
+	level string
+	code  Code
+}
 
 // alerted are exported even when they are 0, so that each shipped alert has a series.
 var alerted = []finding{
-	{"problem", "quota"}, {"problem", "disk-low"}, {"problem", "backup"}, {"problem", "continuous-backup"}, {"problem", "down"},
-	{"warning", "unprotected"},
+	{"problem", CodeQuota}, {"problem", CodeDiskLow}, {"problem", CodeBackup}, {"problem", CodeContinuousBackup}, {"problem", CodeDown},
+	{"warning", CodeUnprotected},
 }
 
 // Describe implements prometheus.Collector.
@@ -32,7 +35,7 @@ func (m *Monitor) Collect(to chan<- prometheus.Metric) {
 		values[one] = 1
 	}
 	for one, value := range values {
-		to <- prometheus.MustNewConstMetric(findingsDesc, prometheus.GaugeValue, value, one.level, one.code)
+		to <- prometheus.MustNewConstMetric(findingsDesc, prometheus.GaugeValue, value, one.level, string(one.code))
 	}
 }
 
@@ -42,9 +45,9 @@ func (r *Report) findings() (found []finding) {
 		switch {
 		case r.count(func(n *Node) bool { return n.Label() == p.Node && n.ID != r.Via && n.Complete && n.State == Up }) > 0: // that server exports it
 		case i >= len(r.Problems) || p.Unknown:
-			found = append(found, finding{"warning", p.Code})
+			found = append(found, finding{"warning", Code(p.Code)})
 		default:
-			found = append(found, finding{"problem", p.Code})
+			found = append(found, finding{"problem", Code(p.Code)})
 		}
 	}
 	return found

@@ -91,7 +91,7 @@ func (p *Reporter) stableFacts() (Node, error) {
 // addSettings reports the database settings that fail writes. An instance that cannot use the
 // database may not have read them since the outage began, so they are then only notes.
 func addSettings(r *Report, self *Node, roster driver.Roster) {
-	add := func(code, setting, problem, next string) {
+	add := func(code Code, setting, problem, next string) {
 		if self.Serving {
 			r.add(code, self, problem+": "+setting+".", next)
 			return
@@ -99,11 +99,11 @@ func addSettings(r *Report, self *Node, roster driver.Roster) {
 		r.Notes = append(r.Notes, self.Label()+" last saw an unsuitable database setting, which may have been corrected since: "+setting+".")
 	}
 	if err := roster.Refusal(); err != nil {
-		add("database-setting", err.Error(), self.Label()+" refuses writes because of a database setting",
+		add(CodeDatabaseSetting, err.Error(), self.Label()+" refuses writes because of a database setting",
 			"Correct that setting. Writes resume without a restart.")
 	}
 	if limit := roster.Limit(); limit != "" {
-		add("database-limit", limit, "A database setting fails large writes on "+self.Label(),
+		add(CodeDatabaseLimit, limit, "A database setting fails large writes on "+self.Label(),
 			"Correct that setting. Until then, keelson servers cannot start.")
 	}
 }
@@ -114,11 +114,11 @@ func addHosts(ctx context.Context, r *Report, self *Node, roster driver.Roster) 
 	defer cancel()
 	hosts := roster.CheckHosts(ctx)
 	for _, problem := range hosts.Problems {
-		r.add("database-host", nil, "A database host needs attention: "+problem+".", `See "Several hosts" in docs/postgres.md.`)
+		r.add(CodeDatabaseHost, nil, "A database host needs attention: "+problem+".", `See "Several hosts" in docs/postgres.md.`)
 	}
 	r.noteWarnings(self, hosts.Warnings)
 	if hosts.Unfinished {
-		r.add("unchecked", nil, "The database hosts could not be compared in time.",
+		r.add(CodeUnchecked, nil, "The database hosts could not be compared in time.",
 			"Run keelson status again with a longer --timeout, such as 20s.").Unknown = true
 	}
 }
@@ -142,7 +142,7 @@ func (r *Report) judgeClocks() {
 	slices.SortFunc(known, func(a, b Node) int { return cmp.Compare(*a.ClockAheadSeconds, *b.ClockAheadSeconds) })
 	slow, fast := &known[0], &known[len(known)-1]
 	if apart := seconds(*fast.ClockAheadSeconds - *slow.ClockAheadSeconds); apart >= time.Second {
-		r.warn("clocks", nil, "The clock of "+fast.Label()+" is "+units.Span(apart)+" ahead of the clock of "+slow.Label()+
+		r.warn(CodeClocks, nil, "The clock of "+fast.Label()+" is "+units.Span(apart)+" ahead of the clock of "+slow.Label()+
 			", so concurrent writes take more round trips.", "Synchronize the clocks.")
 	}
 }
@@ -160,7 +160,7 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	runs := []run{{*self, p.uptime(self.ID)}}
 	all, err := roster.Instances(ctx)
 	if err != nil {
-		r.add("unchecked", nil, "The other instances could not be listed: "+describe(err)+".",
+		r.add(CodeUnchecked, nil, "The other instances could not be listed: "+describe(err)+".",
 			"Fix the cause that the error names. If it names none, check that the database is not overloaded. Then run keelson status again.").Unknown = true
 		return
 	}

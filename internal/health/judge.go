@@ -93,8 +93,8 @@ func (r *Report) count(is func(*Node) bool) (count int) {
 }
 
 // add adds a problem. n may be nil.
-func (r *Report) add(code string, n *Node, text, next string) *Problem {
-	p := Problem{Code: code, Text: text, Next: next}
+func (r *Report) add(code Code, n *Node, text, next string) *Problem {
+	p := code.Problem(text, next)
 	if n != nil {
 		p.Node = n.Label()
 	}
@@ -128,12 +128,12 @@ func (r *Report) judgeCluster() {
 	switch {
 	case r.Serving() || voters == 0:
 	case answering+unknown < majority:
-		r.add("no-majority", nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
+		r.add(CodeNoMajority, nil, fmt.Sprintf("There is no majority, so writes fail: %d of %d voting nodes answer, and %d are needed.", answering, voters, majority),
 			"Start the nodes that are down, with their own data, and check the network between them. "+
 				`Only if they are lost for good, run keelson join --recover: see "When the majority is lost for good" in docs/cluster-recovery.md. `+
 				"If you have just restored another node, stop this one and run the command that the restore printed.")
 	default:
-		r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
+		r.add(CodeNoLeader, nil, "No node confirms a leader, so writes fail.",
 			"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the peer URLs of all others.")
 	}
 }
@@ -142,25 +142,25 @@ func (r *Report) judgeCluster() {
 func (r *Report) judgeFormation() {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return r.split(&n) }); i >= 0 {
 		other := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.History != 0 && n.History != r.Nodes[i].History })
-		r.add("other-history", nil, fmt.Sprintf("%s and %s have different histories, so they belong to separate clusters. Either may have the only copy of the data.", r.Nodes[i].Label(), r.Nodes[other].Label()),
+		r.add(CodeOtherHistory, nil, fmt.Sprintf("%s and %s have different histories, so they belong to separate clusters. Either may have the only copy of the data.", r.Nodes[i].Label(), r.Nodes[other].Label()),
 			`Keep all data directories, and see "Nodes that started empty" in docs/cluster-recovery.md.`)
 	}
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Rival != "" }); i >= 0 {
 		n := &r.Nodes[i]
-		r.add("rival", n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
+		r.add(CodeRival, n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
 			"Stop the cluster that is not wanted, and keep its data directories. If both are wanted, correct --join or the other cluster's members.")
 	}
 	// A member list that is not confirmed may be incomplete.
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {
 		n := &r.Nodes[i]
-		r.add("too-few", n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
+		r.add(CodeTooFew, n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
 			"Start the missing nodes, or add them with keelson join. "+
 				"Without that command, a node that was removed needs an empty data directory: move its old one aside. "+
 				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 	voters := r.count((*Node).Votes)
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
-		r.warn("cluster-size", nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
+		r.warn(CodeClusterSize, nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
 			"Raise it, as keelson join does on that node, or nodes that lose their disks can start a second cluster.")
 	}
 }
@@ -176,7 +176,7 @@ func (r *Report) judgeTokens() {
 		for _, b := range r.Nodes[i+1:] {
 			common := slices.ContainsFunc(a.TokenIDs, func(id string) bool { return slices.Contains(b.TokenIDs, id) })
 			if !common && len(a.TokenIDs) > 0 && len(b.TokenIDs) > 0 {
-				r.add("token", nil, fmt.Sprintf("%s and %s have no token in common, so they cannot reconnect after a restart.", a.Label(), b.Label()),
+				r.add(CodeToken, nil, fmt.Sprintf("%s and %s have no token in common, so they cannot reconnect after a restart.", a.Label(), b.Label()),
 					"Copy one node's --token-file to all others. keelson reads it without a restart.")
 				return
 			}
@@ -188,37 +188,37 @@ func (r *Report) judgeState(n *Node) {
 	name := n.Label()
 	switch {
 	case n.State == Unknown && r.shared():
-		r.add("unchecked", n, fmt.Sprintf("%s: %s.", name, n.Error),
+		r.add(CodeUnchecked, n, fmt.Sprintf("%s: %s.", name, n.Error),
 			"Run keelson status again in 15 seconds. If this lasts, upgrade that instance, or check its log.").Unknown = true
 	case n.State == Unknown:
-		r.add("unchecked", n, fmt.Sprintf("%s could not be checked: %s.", name, n.Error),
+		r.add(CodeUnchecked, n, fmt.Sprintf("%s could not be checked: %s.", name, n.Error),
 			"Run keelson status on that node, or add its client URL to --endpoints.").Unknown = true
 	case n.State == Down:
 		r.judgeDown(n)
 	case n.explained():
 	case r.Datastore == Cluster && n.Role == "":
-		r.add("not-member", n, name+" is not in its own member list: it has not received the cluster's data yet, or was removed.",
+		r.add(CodeNotMember, n, name+" is not in its own member list: it has not received the cluster's data yet, or was removed.",
 			"Run keelson status on another node. If that lists it, wait until it has the data.")
 	case r.moved(n):
 		urls := strings.Join(n.MovedTo, ",")
-		r.add("moved", n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
+		r.add(CodeMoved, n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
 			runbook.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
 	case n.Role == Learner:
-		r.add("learner", n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
+		r.add(CodeLearner, n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
 	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it
 	case r.Datastore == Cluster:
-		r.add("behind", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error),
+		r.add(CodeBehind, n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error),
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")
 	case r.shared():
-		r.add("database", n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
+		r.add(CodeDatabase, n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
 			"Start the database if it is down. If it runs, check whether its commits are slow, because reads wait for them. "+
 				"Otherwise fix the cause that the error or the server's log names. "+
 				"If other instances work, check this one's link and its MTU. keelson reconnects by itself.")
 	default:
-		r.add("not-serving", n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error), "Fix the cause that its log names.")
+		r.add(CodeNotServing, n, fmt.Sprintf("%s answers, but cannot serve current data: %s.", name, n.Error), "Fix the cause that its log names.")
 	}
 	if n.State == Up && !n.Complete {
-		r.add("older", n, name+" is an older keelson or another program, and does not report everything.",
+		r.add(CodeOlder, n, name+" is an older keelson or another program, and does not report everything.",
 			"If it is etcd or kine, no action is needed. If it is keelson, upgrade it to this release: see docs/upgrading.md.").Unknown = true
 	}
 }
@@ -250,18 +250,18 @@ func (r *Report) judgeDown(n *Node) {
 		if r.Serving() && r.count(func(o *Node) bool { return o.Role == Learner && o.State == Up }) > 0 {
 			next += " If its data is lost and the learner is its replacement, run: keelson member remove " + n.ID
 		}
-		r.add("down", n, text, next)
+		r.add(CodeDown, n, text, next)
 		return
 	case cause == causeStranger:
 		// No advice to remove it: it may be the only node with the data.
-		r.add("down", n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
+		r.add(CodeDown, n, text, `If it runs there, it belongs to a separate cluster, as after an empty start or unequal restores: keep all data directories, `+
 			`and see "Nodes that started empty" in docs/cluster-recovery.md. Otherwise start it at its own address. If its address has changed, see its log.`)
 		return
 	case cause == causeRejected:
-		r.add("down", n, text, "Correct the tokens or peer certificates, if the error names them. The node may be running as part of a healthy majority: ask it for its status.")
+		r.add(CodeDown, n, text, "Correct the tokens or peer certificates, if the error names them. The node may be running as part of a healthy majority: ask it for its status.")
 		return
 	case r.running(n):
-		r.add("down", n, text, "It seems to be running, so ask it for its status. "+checkLink)
+		r.add(CodeDown, n, text, "It seems to be running, so ask it for its status. "+checkLink)
 		return
 	case r.Datastore == Cluster && n.Name == "":
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
@@ -278,7 +278,7 @@ func (r *Report) judgeDown(n *Node) {
 		}
 		next += " If it is gone for good, run: keelson member remove " + shellquote.Word(word)
 	}
-	r.add("down", n, text, next)
+	r.add(CodeDown, n, text, next)
 }
 
 func (r *Report) judgeResources(n *Node) {
@@ -293,52 +293,52 @@ func (r *Report) judgeResources(n *Node) {
 		if r.Datastore == Cluster { // it uses its last space and its reserve while a majority has room
 			effect = "that node may stop storing writes at any moment"
 		}
-		r.add("disk-full", n, fmt.Sprintf("The disk of %s is full or nearly full, so %s.", n.Label(), effect), freeSpace+" Writes resume by themselves.")
+		r.add(CodeDiskFull, n, fmt.Sprintf("The disk of %s is full or nearly full, so %s.", n.Label(), effect), freeSpace+" Writes resume by themselves.")
 	case d.Free+n.reclaimable() < min(d.Total/5, 1<<30+n.Size): // a snapshot needs the data's size once more
-		r.add("disk-low", n, fmt.Sprintf("The disk of %s has only %s free.", n.Label(), printable.Bytes(d.Free)), freeSpace)
+		r.add(CodeDiskLow, n, fmt.Sprintf("The disk of %s has only %s free.", n.Label(), printable.Bytes(d.Free)), freeSpace)
 	case n.WALDisk != nil && n.WALDisk.Free < min(n.WALDisk.Total/5, 1<<30+n.Size):
-		r.add("disk-low", n, fmt.Sprintf("The disk with the --wal-dir of %s has only %s free.", n.Label(), printable.Bytes(n.WALDisk.Free)),
+		r.add(CodeDiskLow, n, fmt.Sprintf("The disk with the --wal-dir of %s has only %s free.", n.Label(), printable.Bytes(n.WALDisk.Free)),
 			"Enlarge that disk, or remove other programs' files. Never delete files in --wal-dir.")
 	case d.Free < min(d.Total/10, 10<<30):
-		r.warn("disk-low", n, "less than 10% of its disk is free, so a kubelet on that disk may evict pods.", freeSpace)
+		r.warn(CodeDiskLow, n, "less than 10% of its disk is free, so a kubelet on that disk may evict pods.", freeSpace)
 	}
 	if n.NoInodes != "" {
-		r.add("disk-inodes", n, fmt.Sprintf("The disk with %s on %s has no free inodes, so writes fail once they need a new file.", n.NoInodes, n.Label()),
+		r.add(CodeDiskInodes, n, fmt.Sprintf("The disk with %s on %s has no free inodes, so writes fail once they need a new file.", n.NoInodes, n.Label()),
 			"Remove other programs' files from that disk. Never delete keelson's own files.")
 	}
 	if n.FilesError != "" {
-		r.add("files", n, fmt.Sprintf("%s still uses its previous certificates or tokens, and may fail to restart: %s.", n.Label(), n.FilesError),
+		r.add(CodeFiles, n, fmt.Sprintf("%s still uses its previous certificates or tokens, and may fail to restart: %s.", n.Label(), n.FilesError),
 			"Correct that file. keelson reads it without a restart.")
 	}
 	if n.Refused != "" {
-		r.add("certificate-refused", n, fmt.Sprintf("New connections will refuse the certificate of %s: %s.", n.Label(), n.Refused),
+		r.add(CodeCertificateRefused, n, fmt.Sprintf("New connections will refuse the certificate of %s: %s.", n.Label(), n.Refused),
 			"Replace that file before you restart any server, or correct the clock if it is wrong. keelson reads the file without a restart.")
 	}
 	if n.LostIssuer {
-		r.add("issuer", n, "No CA in the --peer-trusted-ca-file of "+n.Label()+" has signed its peer certificate, so the nodes may fail to reconnect.",
+		r.add(CodeIssuer, n, "No CA in the --peer-trusted-ca-file of "+n.Label()+" has signed its peer certificate, so the nodes may fail to reconnect.",
 			"Add the certificate's CA to that file on every node. keelson reads it without a restart.")
 	}
 	r.judgeExpiry(n)
 	r.judgeProgress(n)
 	if n.Damaged > 0 {
-		r.add("damage", n, fmt.Sprintf("%s has found damaged values: reading them fails, and so do its backups.", n.Label()),
+		r.add(CodeDamage, n, fmt.Sprintf("%s has found damaged values: reading them fails, and so do its backups.", n.Label()),
 			"Follow docs/damage.md: keelson check names the keys and the fix. A restart hides this problem until the values are read again.")
 	}
 	if at := n.LostWrites; at != nil && r.Time.Sub(*at) < day { // not a problem: no action would clear it
-		r.warn("lost-writes", n, "the database lost acknowledged writes in a failover or restore, found "+
+		r.warn(CodeLostWrites, n, "the database lost acknowledged writes in a failover or restore, found "+
 			units.Span(r.Time.Sub(*at).Abs())+" ago.", `Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
 	}
-	covered := !n.Serving || slices.Contains(n.FailingJobs, "write") || slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Code == "database-setting" })
+	covered := !n.Serving || slices.Contains(n.FailingJobs, "write") || slices.ContainsFunc(r.Problems, CodeDatabaseSetting.Names)
 	if n.WriteError != "" && !covered {
-		r.add("write", n, fmt.Sprintf("The latest write of %s to the database has failed: %s.", n.Label(), n.WriteError),
+		r.add(CodeWrite, n, fmt.Sprintf("The latest write of %s to the database has failed: %s.", n.Label(), n.WriteError),
 			"Fix the cause that the error names. If it names none, check the database for locks, missing privileges and synchronous replicas that are down. This clears with the next write that succeeds.")
 	}
 	if n.ReadError != "" && n.Serving {
-		r.add("read", n, fmt.Sprintf("%s has failed to read values from the database: %s.", n.Label(), n.ReadError),
+		r.add(CodeRead, n, fmt.Sprintf("%s has failed to read values from the database: %s.", n.Label(), n.ReadError),
 			"Fix the cause that the error names. keelson check reads all values. This clears 30 seconds after the last failed read.")
 	}
 	for _, job := range n.FailingJobs {
-		r.add("job", n, fmt.Sprintf("The background job %s keeps failing on %s.", job, n.Label()),
+		r.add(CodeJob, n, fmt.Sprintf("The background job %s keeps failing on %s.", job, n.Label()),
 			`Fix the cause that "a background job keeps failing" names in its log. The job recovers without a restart.`)
 	}
 }
@@ -356,7 +356,7 @@ func (r *Report) lastBackup() (last *Backup) {
 func (r *Report) judgeBackups() {
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Backup != nil && n.Backup.Unconfirmed {
-			r.add("backup-unconfirmed", n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
+			r.add(CodeBackupUnconfirmed, n, n.Label()+" started with new, empty data, but backups of earlier data exist: it may have lost its data.",
 				`If its volume is not mounted, or --data-dir or --datastore is wrong, correct that and restart it. Otherwise delete no backup. `+
 					`Restore one with keelson restore, or move them out of --snapshot-dir to keep the new data: `+
 					`see "New data beside backups" in docs/backup.md. `+
@@ -373,19 +373,19 @@ func (r *Report) judgeBackups() {
 	case b == nil:
 	case unusable >= 0:
 		n := &r.Nodes[unusable]
-		r.add("backup", n, n.Label()+" cannot make backups: its --snapshot-dir does not answer, or refuses writes.",
+		r.add(CodeBackup, n, n.Label()+" cannot make backups: its --snapshot-dir does not answer, or refuses writes.",
 			`Fix the cause that "backups will fail" names in its log. Backups resume without a restart.`)
 	case lacks >= 0 && r.Nodes[lacks].lacks(protection.Snapshots): // reported already
 	case lacks >= 0:
 		n := &r.Nodes[lacks]
-		r.add("backup", n, n.Label()+" has no --snapshot-schedule, so no scheduled backup is made while it is the "+n.Role+".",
+		r.add(CodeBackup, n, n.Label()+" has no --snapshot-schedule, so no scheduled backup is made while it is the "+n.Role+".",
 			"Restart it with the same --snapshot-* flags as the other servers.")
 	case b.Last.IsZero() && b.Future: // the clock is not set yet, and a backup follows within a minute
 	case b.Last.IsZero() && r.Time.Sub(b.First) < firstBackupGrace:
 	case b.Last.IsZero():
-		r.add("backup", nil, "Backups are scheduled, but the current data has none yet.", next)
+		r.add(CodeBackup, nil, "Backups are scheduled, but the current data has none yet.", next)
 	case !b.Due.IsZero() && r.Time.Sub(b.Due) > backupGrace:
-		r.add("backup", nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", units.Span(r.Time.Sub(b.Due))), next)
+		r.add(CodeBackup, nil, fmt.Sprintf("A backup was due %s ago, and has not been made.", units.Span(r.Time.Sub(b.Due))), next)
 	}
 }
 
@@ -405,7 +405,7 @@ func (r *Report) judgeContinuous() {
 	if n == nil {
 		return
 	}
-	const code, next = "continuous-backup", `Fix the cause that "the continuous backup fails" names in the log. If it has no such line, wait for the upload.`
+	const code, next = CodeContinuousBackup, `Fix the cause that "the continuous backup fails" names in the log. If it has no such line, wait for the upload.`
 	lacks := slices.IndexFunc(r.Nodes, func(o Node) bool { return o.State == Up && o.Complete && o.Continuous == nil })
 	if lacks >= 0 && !r.Nodes[lacks].lacks(protection.Continuous) {
 		o := &r.Nodes[lacks]
@@ -448,10 +448,10 @@ func (r *Report) judgeContinuous() {
 // addNotes adds what is worth knowing, but may be intended.
 func (r *Report) addNotes() {
 	if r.Datastore == "memory" {
-		r.warn("unprotected", nil, "The data is in memory only, and is lost when the server stops.", "")
+		r.warn(CodeUnprotected, nil, "The data is in memory only, and is lost when the server stops.", "")
 	}
 	if r.Datastore == Cluster && r.count((*Node).Votes) == 2 && r.withWitness(func(*Witness) bool { return true }) == nil {
-		r.warn("two-voters", nil, "A cluster of two voting nodes stops when either fails.",
+		r.warn(CodeTwoVoters, nil, "A cluster of two voting nodes stops when either fails.",
 			"To change that, add a witness: see docs/two-nodes.md.")
 	}
 	with := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.NamesWitness != nil && *n.NamesWitness })

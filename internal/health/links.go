@@ -50,7 +50,7 @@ func (r *Report) judgeLinks() {
 	for _, n := range running {
 		for _, o := range running {
 			if n.misses(&o) && !r.moved(&o) {
-				r.add("link", &n, fmt.Sprintf("%s cannot connect to %s, so they cannot elect a leader together.", n.Label(), o.Label()),
+				r.add(CodeLink, &n, fmt.Sprintf("%s cannot connect to %s, so they cannot elect a leader together.", n.Label(), o.Label()),
 					"After a restart, run keelson status again. Otherwise check the firewall, routes and DNS between them: each node must reach the peer URLs of all others.")
 			}
 		}

@@ -33,7 +33,7 @@ func (r *Report) compareLocations(setting protection.Setting, servers map[string
 	for i, location := range locations {
 		locations[i] += " on " + strings.Join(servers[location], ", ")
 	}
-	r.add("backup-locations", nil, "The servers have different backup locations: "+strings.Join(locations, "; ")+
+	r.add(CodeBackupLocations, nil, "The servers have different backup locations: "+strings.Join(locations, "; ")+
 		". Only one server makes backups at a time, so a restore from another location would get old data.",
 		"Give all servers the same --"+string(setting)+", preferably the one with the newest backup, and restart them one at a time.")
 }

@@ -66,7 +66,7 @@ func (r *Report) judgeOrigin() {
 			continue
 		}
 		if n.Origin.Unread {
-			r.add("origin-unknown", n, n.Label()+" has not been able to check yet whether its data comes from a restore.",
+			r.add(CodeOriginUnknown, n, n.Label()+" has not been able to check yet whether its data comes from a restore.",
 				"Wait a moment. If this stays, check that the backup location answers.").Unknown = true
 		}
 		r.judgeIdentity(n)
@@ -78,7 +78,7 @@ func (r *Report) judgeOrigin() {
 				sharing = n
 				neighbors = append(neighbors, open.Origin)
 			case open.Kind == notice.Behind:
-				r.warn(string(open.Kind), nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
+				r.warn(CodeCopyBehind, nil, fmt.Sprintf("Another copy of this data has backed up later writes, until %s: %s.", stateOf(open), open.Origin),
 					"If this is a separate site, give it its own backup location, and run keelson status --acknowledge. "+
 						"If it replaces that one, "+howToRestore(open)+atStake(open))
 			default:
@@ -89,13 +89,13 @@ func (r *Report) judgeOrigin() {
 				if n.Origin.Mixed && n.Backup != nil {
 					text += " Other stores also have snapshots in " + n.Backup.Location + ", so check the origin of any that you restore."
 				}
-				r.add(string(open.Kind), nil, text, next+" To accept the current data, run: keelson status --acknowledge")
+				r.add(Code(open.Kind), nil, text, next+" To accept the current data, run: keelson status --acknowledge")
 			}
 			seen = append(seen, open.Key())
 		}
 	}
 	if sharing != nil && sharing.Backup != nil {
-		r.warn(string(notice.Shared), sharing, fmt.Sprintf("%s also has the snapshots of %s, such as %s, so a replacement machine cannot tell which to restore.",
+		r.warn(CodeSharedLocation, sharing, fmt.Sprintf("%s also has the snapshots of %s, such as %s, so a replacement machine cannot tell which to restore.",
 			sharing.Backup.Location, plural(len(neighbors), "other store"), neighbors[0]),
 			"Give each store its own --snapshot-dir, or accept this with keelson status --acknowledge.")
 	}
@@ -117,11 +117,11 @@ const maxLeftovers = 7
 // judgeIdentity warns of a machine that cannot be recognized.
 func (r *Report) judgeIdentity(n *Node) {
 	if n.Origin.Anonymous {
-		r.warn("anonymous-machine", n, "It runs in a container that looks like any other, so it would not restore its backups at startup.",
+		r.warn(CodeAnonymousMachine, n, "It runs in a container that looks like any other, so it would not restore its backups at startup.",
 			"Set --machine-name to a name that only this server has.")
 	}
 	if old := n.Origin.Leftovers; len(old) > maxLeftovers && n.Backup != nil {
-		r.warn("leftover-snapshots", n, fmt.Sprintf("%s has snapshots of %d earlier machines or stores, which never expire.", n.Backup.Location, len(old)),
+		r.warn(CodeLeftoverSnapshots, n, fmt.Sprintf("%s has snapshots of %d earlier machines or stores, which never expire.", n.Backup.Location, len(old)),
 			"If the host name or the machine ID changes often, set --machine-name. To delete those snapshots, run: keelson snapshot retire "+
 				shellquote.Word(n.Backup.Location)+" "+strings.Join(old, " "))
 	}

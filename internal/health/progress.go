@@ -67,27 +67,27 @@ func (n *Node) explained() bool { return n.Stalled || n.Progress.Snapshot != nil
 func (r *Report) judgeProgress(n *Node) {
 	switch p, name := n.Progress, n.Label(); {
 	case n.Stalled:
-		r.add("disk-stalled", n, "A write to the disk of "+name+" hangs.",
+		r.add(CodeDiskStalled, n, "A write to the disk of "+name+" hangs.",
 			"Check the disks of its data directory and any --wal-dir. The node catches up when the disk responds.")
 	case p.Snapshot != nil:
 		received, total := printable.Bytes(p.Snapshot.Received), printable.Bytes(max(p.Snapshot.Received, p.Snapshot.Total))
-		r.add("snapshot", n, fmt.Sprintf("%s is receiving a snapshot of the cluster's data: %s of about %s.", name, received, total),
+		r.add(CodeSnapshot, n, fmt.Sprintf("%s is receiving a snapshot of the cluster's data: %s of about %s.", name, received, total),
 			"Wait, and keep it running. It serves once it has checked the data and caught up.")
 	case seconds(p.SyncSeconds) >= slowSync:
-		r.add("disk-slow", n, fmt.Sprintf("The disk of %s is slow: a sync takes %.1f s.", name, p.SyncSeconds),
+		r.add(CodeDiskSlow, n, fmt.Sprintf("The disk of %s is slow: a sync takes %.1f s.", name, p.SyncSeconds),
 			"Stop other programs that keep this disk busy, raise its I/O limit, or replace it. This clears with the next fast sync.")
 	case p.Blocked != "" && n.Serving && n.WriteError == "":
-		r.add("write-stalled", n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
+		r.add(CodeWriteStalled, n, fmt.Sprintf("%s cannot write: %s.", name, p.Blocked),
 			"Check the part that this names. Writes resume by themselves.")
 	}
 	// A server cannot tell its own slowness from the database's.
 	if n.Progress.Slow && r.count(func(o *Node) bool { return o.State == Up && o.Progress.Fast }) > 0 {
-		r.warn("instance-slow", n, "its link to the database or its CPU is slow, so it lets other instances write first.",
+		r.warn(CodeInstanceSlow, n, "its link to the database or its CPU is slow, so it lets other instances write first.",
 			"Check that machine and its network. This clears a minute after the last slow write.")
 	}
 	if unable := n.Progress.Unable; len(unable) > 0 && n.Serving {
 		tasks := strings.ReplaceAll(strings.Trim(fmt.Sprint(unable), "[]"), " ", " and ")
-		r.add("standby", n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
+		r.add(CodeStandby, n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
 			`Fix the cause that "could not take over" names in its log. This clears within a minute.`)
 	}
 	if id := n.Progress.SnapshotAfter; id != "" && r.Node(id) != nil {
@@ -121,12 +121,12 @@ func (r *Report) judgeSlowLinks() {
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		if len(links) > 1 && !slices.ContainsFunc(links, func(link [2]*Node) bool { return link[0] != n && link[1] != n }) {
-			r.add("link-slow", n, "The network link of "+n.Label()+" is slow, or loses packets.", next)
+			r.add(CodeLinkSlow, n, "The network link of "+n.Label()+" is slow, or loses packets.", next)
 			return
 		}
 	}
 	for _, link := range links {
-		r.add("link-slow", nil, fmt.Sprintf("The link between %s and %s is slow, or loses packets.", link[0].Label(), link[1].Label()), next)
+		r.add(CodeLinkSlow, nil, fmt.Sprintf("The link between %s and %s is slow, or loses packets.", link[0].Label(), link[1].Label()), next)
 	}
 }
 

@@ -97,12 +97,12 @@ func (n *Node) lacks(s protection.Setting) bool {
 }
 
 func (r *Report) judgeProtection() {
-	codes := map[protection.Setting]string{protection.Snapshots: "backup", protection.Continuous: "continuous-backup"}
+	codes := map[protection.Setting]Code{protection.Snapshots: CodeBackup, protection.Continuous: CodeContinuousBackup}
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Protection != nil {
 			for _, s := range n.Protection.Lacks {
 				text, next := s.Explain(n.Label())
-				r.add(cmp.Or(codes[s], "protection"), n, text, next)
+				r.add(cmp.Or(codes[s], CodeProtection), n, text, next)
 			}
 		}
 	}

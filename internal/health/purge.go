@@ -100,7 +100,7 @@ func (r *Report) unpurged(revision int64, matters func(blocked []int64) bool) (a
 		n := &r.Nodes[i]
 		add := func(s PurgeState, text, next string) {
 			state = max(state, s)
-			all = append(all, Problem{Code: "purge", Node: n.Label(), Text: text, Next: next})
+			all = append(all, Problem{Code: string(CodePurge), Node: n.Label(), Text: text, Next: next})
 		}
 		switch p := n.Purge; {
 		case p != nil && p.Done >= revision:
@@ -130,7 +130,7 @@ func (r *Report) UnsavedPurges() (all []Problem) {
 	for _, n := range r.Nodes {
 		if n.Serving && n.Purge != nil && n.Purge.Unsaved != "" {
 			text := fmt.Sprintf("%s cannot save the record of a purge, so a restore can miss it: %s.", n.Label(), n.Purge.Unsaved)
-			all = append(all, Problem{Code: "purge", Text: text, Next: "Fix the cause. The server keeps trying."})
+			all = append(all, CodePurge.Problem(text, "Fix the cause. The server keeps trying."))
 		}
 	}
 	return all
@@ -149,15 +149,15 @@ func (r *Report) judgeRevived() {
 		}
 	}
 	if all.Lost != "" {
-		r.add("purge-lost", nil, "The data lacks a purge, so purged values may be back: "+all.Lost+".",
+		r.add(CodePurgeLost, nil, "The data lacks a purge, so purged values may be back: "+all.Lost+".",
 			"Fix the cause and restart, or change the objects and repeat the same purge. To give up an unreadable record, delete it.")
 	}
 	if all.Current.Count > 0 {
-		r.add("purge-revived", nil, "Purged values are current again in "+all.Current.String()+".",
+		r.add(CodePurgeRevived, nil, "Purged values are current again in "+all.Current.String()+".",
 			"Change or delete those objects, and then run: "+all.Current.command())
 	}
 	if all.Past.Count > 0 {
-		r.add("purge-revived", nil, "Purged values have returned in "+all.Past.String()+". Those objects have changed since, "+
+		r.add(CodePurgeRevived, nil, "Purged values have returned in "+all.Past.String()+". Those objects have changed since, "+
 			"but they or their history may still have the values.",
 			"Check that the values themselves were replaced, and then run: "+all.Past.command())
 	}
@@ -176,7 +176,7 @@ func (r *Report) judgePurges() {
 	}
 	remains, _ := r.unpurged(newest, func([]int64) bool { return true })
 	for _, p := range append(remains, r.UnsavedPurges()...) {
-		r.warn(p.Code, nil, p.Text, p.Next)
+		r.warn(CodePurge, nil, p.Text, p.Next)
 	}
 }
 

@@ -215,7 +215,7 @@ type Usage struct {
 
 // Problem is something that needs attention.
 type Problem struct {
-	Code    string `json:"code"`
+	Code    string `json:"code"`           // see Code; a newer server may send one that is not in the table
 	Node    string `json:"node,omitempty"` // its Label
 	Text    string `json:"text"`
 	Next    string `json:"next_step"`

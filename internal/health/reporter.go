@@ -127,7 +127,7 @@ func (p *Reporter) Judge(ctx context.Context) *Report {
 	r, err := p.gather(metadata.NewIncomingContext(ctx, metadata.Pairs(periodicKey, "true")), false, "")
 	if err != nil {
 		r = new(Report)
-		r.add("unchecked", nil, "The server cannot check itself: "+describe(err)+".", "Run keelson status.").Unknown = true
+		r.add(CodeUnchecked, nil, "The server cannot check itself: "+describe(err)+".", "Run keelson status.").Unknown = true
 	}
 	r.Judge()
 	return r

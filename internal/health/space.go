@@ -125,22 +125,22 @@ func (r *Report) judgeSpace() {
 				next = `If the nodes' data differs and neither side has a majority, the alarm may name the sound node: first see "Compare the nodes" in docs/cluster-recovery.md. ` + next
 			}
 		}
-		r.add("corrupt", n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, who),
+		r.add(CodeCorrupt, n, fmt.Sprintf("The alarm %s is raised for %s: writes are refused.", a.Type, who),
 			"Delete nothing, and copy the backups elsewhere. "+next+" Only then run: etcdctl alarm disarm")
 	}
 	// A full disk raises the same alarm, and clears it by itself.
 	if noSpace && r.count(func(n *Node) bool { return n.Disk != nil && n.Disk.Full }) == 0 {
-		r.add("no-space", nil, "The alarm NOSPACE is raised: writes are refused."+n.largestText(), n.alarmAdvice(stays))
+		r.add(CodeNoSpace, nil, "The alarm NOSPACE is raised: writes are refused."+n.largestText(), n.alarmAdvice(stays))
 	} else if n.Quota > 0 && percent(n.used(), n.Quota) >= quotaPercent {
 		where := ""
 		if slices.ContainsFunc(r.Nodes, func(other Node) bool { return other.Quota > n.Quota }) {
 			where = " on " + n.Label() + ", which has a lower quota than another server"
 		}
-		r.add("quota", nil, fmt.Sprintf("The data takes %d%% of its quota%s. At 100%%, writes are refused.", percent(n.used(), n.Quota), where)+n.largestText(), n.quotaAdvice())
+		r.add(CodeQuota, nil, fmt.Sprintf("The data takes %d%% of its quota%s. At 100%%, writes are refused.", percent(n.used(), n.Quota), where)+n.largestText(), n.quotaAdvice())
 	}
 	for _, u := range r.Users {
 		if u.Quota > 0 && percent(u.Used, u.Quota) >= quotaPercent {
-			r.add("user-quota", nil, fmt.Sprintf("The user %s has filled %d%% of the quota for the keys from %s.", u.User, percent(u.Used, u.Quota), u.Key),
+			r.add(CodeUserQuota, nil, fmt.Sprintf("The user %s has filled %d%% of the quota for the keys from %s.", u.User, percent(u.Used, u.Quota), u.Key),
 				"Delete some of these keys and compact, or restart each server with a higher --quota-user-bytes.")
 		}
 	}

@@ -9,8 +9,8 @@ import (
 const warningFrom = "Warning from "
 
 // warn adds a warning, and its note. If n is not nil, text continues a sentence about that server.
-func (r *Report) warn(code string, n *Node, text, next string) {
-	w := Problem{Code: code, Text: text, Next: next}
+func (r *Report) warn(code Code, n *Node, text, next string) {
+	w := code.Problem(text, next)
 	if n != nil {
 		w.Node, w.Text = n.Label(), warningFrom+n.Label()+": "+text
 	}
@@ -32,7 +32,7 @@ func (r *Report) noteWarnings(self *Node, warnings []string) {
 func (r *Report) adoptWarnings() {
 	for _, note := range r.Notes {
 		if strings.HasPrefix(note, warningFrom) {
-			r.Warnings = append(r.Warnings, Problem{Code: "database-setting", Text: note})
+			r.Warnings = append(r.Warnings, CodeDatabaseSetting.Problem(note, ""))
 		}
 	}
 }
@@ -50,23 +50,23 @@ func (r *Report) judgeExposure() {
 		if n.Backup != nil && !n.Backup.BesideData || n.Continuous != nil && !n.Continuous.BesideData {
 			next = "This clears with the first backup."
 		}
-		r.warn("unprotected", n, "every copy of the data is on one disk.", next)
+		r.warn(CodeUnprotected, n, "every copy of the data is on one disk.", next)
 	case r.Datastore == Cluster && r.count(mayBackUp) == 0:
-		r.warn("unprotected", nil, "The cluster has no backup, and a wrong deletion reaches every node.", next)
+		r.warn(CodeUnprotected, nil, "The cluster has no backup, and a wrong deletion reaches every node.", next)
 	}
 }
 
 // judgeHeartbeat only warns, because a problem would stop the calls that clear it.
 func (r *Report) judgeHeartbeat(n *Node) {
 	if n.HeartbeatError != "" {
-		r.warn("heartbeat", n, "it cannot call its --heartbeat-url: "+n.HeartbeatError+".",
+		r.warn(CodeHeartbeat, n, "it cannot call its --heartbeat-url: "+n.HeartbeatError+".",
 			"Check that URL and the network. This clears with the next call that succeeds.")
 	}
 }
 
 func (r *Report) judgeLazySync(n *Node) {
 	if n.LazyDegraded {
-		r.warn("lazy-sync", n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",
+		r.warn(CodeLazySync, n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",
 			"Free 8 MiB there, but delete no file named keelson-*. If this has not cleared a minute later, restart keelson.")
 	}
 }
@@ -91,31 +91,31 @@ func (r *Report) judgeRetention(n *Node) {
 	switch a := n.Archive; {
 	case a == nil:
 	case a.DiskLow:
-		r.warn("history-short", n, short+"the disk was short of space.", "Enlarge the disk, or remove other programs' files."+clears)
+		r.warn(CodeHistoryShort, n, short+"the disk was short of space.", "Enlarge the disk, or remove other programs' files."+clears)
 	case a.Full:
-		r.warn("history-short", n, short+"it was full.", "Raise --history-max-bytes; keelson top --writes shows what fills it."+clears)
+		r.warn(CodeHistoryShort, n, short+"it was full.", "Raise --history-max-bytes; keelson top --writes shows what fills it."+clears)
 	case a.Gap && r.wholeHistory() != nil:
 		other := r.wholeHistory().Label()
-		r.warn("history-gap", n, "it lacks the earlier part of the history, which "+other+" has.",
+		r.warn(CodeHistoryGap, n, "it lacks the earlier part of the history, which "+other+" has.",
 			"Do not replace "+other+" until this node has copied it. If "+other+" runs an older keelson, upgrade it in place.")
 	case a.Gap && r.Datastore == Cluster && len(r.Nodes) > 1:
-		r.warn("history-gap", n, "no running node has the versions from the earlier part of the history.", "Start any node that is down."+clears)
+		r.warn(CodeHistoryGap, n, "no running node has the versions from the earlier part of the history.", "Start any node that is down."+clears)
 	case a.Gap:
-		r.warn("history-gap", n, "the history has a gap, and the versions before it cannot be read.", "Its log names the cause."+clears)
+		r.warn(CodeHistoryGap, n, "the history has a gap, and the versions before it cannot be read.", "Its log names the cause."+clears)
 	}
 	if b := n.Backup; b != nil && b.DiskLow {
-		r.warn("backup-short", n, "old snapshots are removed before their retention has passed, because their disk is short of space.",
+		r.warn(CodeBackupShort, n, "old snapshots are removed before their retention has passed, because their disk is short of space.",
 			"Enlarge the disk, or move --snapshot-dir. This clears with the next snapshot that fits.")
 	}
 	const allow = "Allow keelson to delete there, in S3 with s3:DeleteObject. "
 	if b := n.Backup; b != nil && b.Undeletable {
-		r.warn("backup-undeletable", n, "old snapshots cannot be deleted, so they pile up.", allow+"This clears with the next snapshot or restart.")
+		r.warn(CodeBackupUndeletable, n, "old snapshots cannot be deleted, so they pile up.", allow+"This clears with the next snapshot or restart.")
 	}
 	if c := n.Continuous; c != nil && c.Active && c.Undeletable {
-		r.warn("backup-undeletable", n, "old parts of the continuous backup cannot be deleted, so they pile up.", allow+"This clears with the next deletion.")
+		r.warn(CodeBackupUndeletable, n, "old parts of the continuous backup cannot be deleted, so they pile up.", allow+"This clears with the next deletion.")
 	}
 	if n.Backup != nil && n.Backup.Versioned || n.Continuous != nil && n.Continuous.Versioned {
-		r.warn("backup-versioned", n, "the bucket is versioned, so it keeps expired backups and their Secrets.",
+		r.warn(CodeBackupVersioned, n, "the bucket is versioned, so it keeps expired backups and their Secrets.",
 			"Add a lifecycle rule that expires noncurrent versions, and allow s3:GetLifecycleConfiguration. This clears within 15 minutes.")
 	}
 }

@@ -103,24 +103,24 @@ func (r *Report) judgeWitness() bool {
 		if alone.Witness.Error != "" && r.count(func(n *Node) bool { return n.Votes() && n.Serving }) == 2 {
 			next = "Restore its access to the witness: the other node is back, but the witness has not recorded that."
 		}
-		r.add("alone", alone, alone.Label()+" is running alone: new writes have one copy, and there is no failover.", next)
+		r.add(CodeAlone, alone, alone.Label()+" is running alone: new writes have one copy, and there is no failover.", next)
 	}
 	for i := range r.Nodes {
 		switch n := &r.Nodes[i]; {
 		case n.Witness == nil || !n.Witness.Votes:
 		case n.Witness.Late:
-			r.add("unchecked", n, fmt.Sprintf("The witness has not answered %s in time: it is slow or unreachable.", n.Label()),
+			r.add(CodeUnchecked, n, fmt.Sprintf("The witness has not answered %s in time: it is slow or unreachable.", n.Label()),
 				"Run keelson status again with --timeout=20s.").Unknown = true
 		case n.Witness.revoked() && r.Serving():
-			r.add("witness", n, revokedText(n), revokedNext)
+			r.add(CodeWitness, n, revokedText(n), revokedNext)
 		case n.Witness.revoked(): // judgeNoLeader reports it
 		case n.Witness.Error != "":
-			r.add("witness", n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
+			r.add(CodeWitness, n, fmt.Sprintf("%s cannot use the witness, so it cannot take over: %s.", n.Label(), n.Witness.Error),
 				"Restore its access to "+n.Witness.Location+". "+r.adviceForLostWitness())
 		}
 	}
 	if n := r.withWitness(func(w *Witness) bool { return w.SeaweedFS }); n != nil {
-		r.warn("witness", n, SeaweedWitness+".", "")
+		r.warn(CodeWitness, n, SeaweedWitness+".", "")
 	}
 	r.judgeWitnessChange()
 	hosted := r.judgeLocalWitness()
@@ -145,7 +145,7 @@ func (r *Report) judgeRefusal() bool {
 	if n == nil || r.count(func(n *Node) bool { return n.Votes() && n.Serving && n.Witness != nil }) < 2 {
 		return false
 	}
-	r.add("witness-record", n, "The witness would not let "+n.Label()+" take over: its record names writes that this node lacks.",
+	r.add(CodeWitnessRecord, n, "The witness would not let "+n.Label()+" take over: its record names writes that this node lacks.",
 		"Run keelson status again. If this lasts, a copy of a node's data may have used the witness: stop that copy, "+
 			"and restart one node after the other with a new --witness. Writes may pause during the restarts.")
 	return true
@@ -181,14 +181,14 @@ func (r *Report) judgeWitnessChange() {
 	if leader := r.withWitness(func(w *Witness) bool { return w.ChangeError != "" }); leader != nil {
 		text += ": " + leader.Witness.ChangeError
 	}
-	r.add("witness-change", nil, text+".", "Keep "+n.Witness.Location+" available. If this lasts, correct --witness, or the nodes' access to it.")
+	r.add(CodeWitnessChange, nil, text+".", "Keep "+n.Witness.Location+" available. If this lasts, correct --witness, or the nodes' access to it.")
 }
 
 // judgeLocalWitness reports whether one node shares the witness from its own disk. If it is local to
 // both, they run on one machine, as in a trial.
 func (r *Report) judgeLocalWitness() bool {
 	if n := r.withWitness(func(w *Witness) bool { return w.Loopback }); n != nil {
-		r.warn("local-witness", nil, n.Label()+" reaches the witness at one of its own addresses. Unless that is a tunnel or a proxy, "+
+		r.warn(CodeLocalWitness, nil, n.Label()+" reaches the witness at one of its own addresses. Unless that is a tunnel or a proxy, "+
 			"the witness is on the same machine, and the cluster does not survive its loss.", "")
 	}
 	host := r.withWitness(func(w *Witness) bool { return w.Local })
@@ -196,10 +196,10 @@ func (r *Report) judgeLocalWitness() bool {
 		return false
 	}
 	if r.withWitness(func(w *Witness) bool { return w.usable() && !w.Local }) == nil {
-		r.warn("local-witness", nil, "The witness is on a local disk, which is only good for a trial: the cluster does not survive the loss of that machine.", "")
+		r.warn(CodeLocalWitness, nil, "The witness is on a local disk, which is only good for a trial: the cluster does not survive the loss of that machine.", "")
 		return false
 	}
-	r.add("local-witness", host, "The witness is on the disk of "+host.Label()+", so the cluster stops when that machine fails.",
+	r.add(CodeLocalWitness, host, "The witness is on the disk of "+host.Label()+", so the cluster stops when that machine fails.",
 		"Restart one node after the other with a --witness in a bucket, or on a share of a third machine.")
 	return true
 }
@@ -207,28 +207,28 @@ func (r *Report) judgeLocalWitness() bool {
 // judgeNoLeader says why the nodes that answer cannot continue with the witness.
 func (r *Report) judgeNoLeader() {
 	if n := r.withWitness((*Witness).revoked); n != nil {
-		r.add("no-majority", n, revokedText(n), revokedNext)
+		r.add(CodeNoMajority, n, revokedText(n), revokedNext)
 		return
 	}
 	if n := r.withWitness(func(w *Witness) bool { return w.PinnedTo != "" }); n != nil {
 		if pinned := r.Node(n.Witness.PinnedTo); pinned != nil && pinned.State != Up {
-			r.add("no-majority", nil, fmt.Sprintf("%s ran alone last and may have writes that %s lacks, so %[2]s does not take over.", pinned.Label(), n.Label()),
+			r.add(CodeNoMajority, nil, fmt.Sprintf("%s ran alone last and may have writes that %s lacks, so %[2]s does not take over.", pinned.Label(), n.Label()),
 				fmt.Sprintf(`Start %s with its own data, and check the network to it. Only if it is lost for good, see "What it cannot survive" in docs/two-nodes.md.`, pinned.Label()))
 			return
 		}
 	}
-	r.add("no-leader", nil, "No node confirms a leader, so writes fail.",
+	r.add(CodeNoLeader, nil, "No node confirms a leader, so writes fail.",
 		"Run keelson status again: an election takes a few seconds. If this lasts, check that each node reaches the other one and the witness.")
 }
 
 func (r *Report) judgeMissingWitness() {
 	const text, next = "The witness has not been added, so the cluster stops when either node fails", "Run both nodes with the same --witness and with access to it. It is then added within seconds."
 	if n := r.withWitness(func(w *Witness) bool { return w.Error != "" }); n != nil && r.count((*Node).Votes) == 1 {
-		r.add("no-witness", n, fmt.Sprintf("%s cannot use its --witness, so a second node would add no failover: %s.", n.Label(), n.Witness.Error),
+		r.add(CodeNoWitness, n, fmt.Sprintf("%s cannot use its --witness, so a second node would add no failover: %s.", n.Label(), n.Witness.Error),
 			"Give it access to "+n.Witness.Location+", or restart it with another --witness.")
 	} else if n != nil {
-		r.add("no-witness", nil, text+": "+n.Witness.Error+".", next)
+		r.add(CodeNoWitness, nil, text+": "+n.Witness.Error+".", next)
 	} else if r.withWitness(func(*Witness) bool { return true }) != nil {
-		r.add("no-witness", nil, text+".", next)
+		r.add(CodeNoWitness, nil, text+".", next)
 	}
 }

@@ -100,7 +100,7 @@ func newList(environ []string) *cobra.Command {
 
 // checkNoProxy returns an error if r lacks the members because it has come through a proxy.
 func checkNoProxy(r *health.Report) error {
-	if slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == probe.Proxy }) {
+	if slices.ContainsFunc(r.Problems, health.CodeProxy.Names) {
 		return errors.New("the endpoint is a proxy that hides the members: set --endpoints to the client URL of a node")
 	}
 	return nil
@@ -266,7 +266,7 @@ func (m *removal) try(ctx context.Context) error {
 	case via.Role == health.Learner:
 		return fmt.Errorf("%s is a learner, which cannot change the members: run keelson member remove on a voting node", printable.Line(via.Label()))
 	case !via.Serving: // its member list may be stale
-		hopeless := slices.ContainsFunc(r.Problems, func(p health.Problem) bool { return p.Code == "no-majority" })
+		hopeless := slices.ContainsFunc(r.Problems, health.CodeNoMajority.Names)
 		if hopeless {
 			return transient{error: errors.New("this node reaches no majority, which a removal needs: try another node, or see keelson status")}
 		}
@@ -302,7 +302,7 @@ func (m *removal) try(ctx context.Context) error {
 
 // find returns the member that was named, or nil.
 func (m *removal) find(r *health.Report) (*health.Node, error) {
-	if i := slices.IndexFunc(r.Problems, func(p health.Problem) bool { return p.Code == "other-cluster" }); i >= 0 {
+	if i := slices.IndexFunc(r.Problems, health.CodeOtherCluster.Names); i >= 0 {
 		// A node that has just been added can look like that.
 		return nil, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
 	}

@@ -21,11 +21,9 @@ func addMigration(ctx context.Context, r *health.Report, root fs.FS) {
 	}
 	if fault := switchover.ReadWiring(root); fault != "" {
 		r.Verdict = health.Unhealthy
-		r.Problems = append(r.Problems, health.Problem{
-			Code: "unwired",
-			Text: "The Kubernetes API on this machine may be down: " + fault + ".",
-			Next: "Run keelson join here. If a tool has rewritten the files, give it keelson's endpoint: see docs/join.md#repair-the-wiring.",
-		})
+		r.Problems = append(r.Problems, health.CodeUnwired.Problem(
+			"The Kubernetes API on this machine may be down: "+fault+".",
+			"Run keelson join here. If a tool has rewritten the files, give it keelson's endpoint: see docs/join.md#repair-the-wiring."))
 	}
 	if p == nil {
 		return
@@ -39,18 +37,14 @@ func addMigration(ctx context.Context, r *health.Report, root fs.FS) {
 		r.Problems = slices.Insert(r.Problems, 0, clusterMigration(p))
 	case p.OnEtcd && serving:
 	case p.OnEtcd:
-		r.Problems = []health.Problem{{
-			Code: "runs-on-etcd",
-			Text: "keelson does not answer, and Kubernetes on this node runs on etcd. Nothing is left to finish.",
-			Next: "To move to keelson, run keelson migrate on every control plane node.",
-		}}
+		r.Problems = []health.Problem{health.CodeRunsOnEtcd.Problem(
+			"keelson does not answer, and Kubernetes on this node runs on etcd. Nothing is left to finish.",
+			"To move to keelson, run keelson migrate on every control plane node.")}
 	default:
 		r.Verdict = health.Unhealthy
-		r.Problems = append(r.Problems, health.Problem{
-			Code: "migration-unfinished",
-			Text: "A migration on this machine has not finished, so the Kubernetes API may be down.",
-			Next: "Unless it is still running, run keelson migrate, or keelson migrate --back.",
-		})
+		r.Problems = append(r.Problems, health.CodeMigrationUnfinished.Problem(
+			"A migration on this machine has not finished, so the Kubernetes API may be down.",
+			"Unless it is still running, run keelson migrate, or keelson migrate --back."))
 	}
 }
 
@@ -60,16 +54,12 @@ func clusterMigration(p *switchover.Progress) health.Problem {
 		command += " --back"
 	}
 	if p.Step == "" {
-		return health.Problem{
-			Code: "migration-waiting",
-			Text: "A migration is waiting for the other nodes, and has changed nothing.",
-			Next: fmt.Sprintf("To begin, run %s on %s.", command, strings.Join(p.Pending, ", ")),
-		}
+		return health.CodeMigrationWaiting.Problem(
+			"A migration is waiting for the other nodes, and has changed nothing.",
+			fmt.Sprintf("To begin, run %s on %s.", command, strings.Join(p.Pending, ", ")))
 	}
-	return health.Problem{
-		Code: "migration-unfinished",
-		Text: fmt.Sprintf("A migration has not finished, so the Kubernetes API may be down. The step is: %s. %s.", p.Step, strings.Join(p.Peers, ", ")),
-		Next: fmt.Sprintf("Run %s on %s, except where it is still running or has finished. Do not disarm alarms or start services by hand.",
-			command, strings.Join(p.Pending, ", ")),
-	}
+	return health.CodeMigrationUnfinished.Problem(
+		fmt.Sprintf("A migration has not finished, so the Kubernetes API may be down. The step is: %s. %s.", p.Step, strings.Join(p.Peers, ", ")),
+		fmt.Sprintf("Run %s on %s, except where it is still running or has finished. Do not disarm alarms or start services by hand.",
+			command, strings.Join(p.Pending, ", ")))
 }

@@ -22,9 +22,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// Proxy is the code of the problem that a report lacks the members, because a proxy has answered.
-const Proxy = "proxy"
-
 // askOlder gathers the facts of an older keelson, etcd or kine from etcd's API and /metrics.
 // Such a server cannot ask its peers.
 func askOlder(ctx context.Context, c remote.Config) (*health.Report, error) {
@@ -44,9 +41,8 @@ func askOlder(ctx context.Context, c remote.Config) (*health.Report, error) {
 	if list, err := client.MemberList(ctx, clientv3.WithSerializable()); err == nil && s.Header.GetMemberId() != 0 { // kine has no members
 		for _, m := range list.Members {
 			if m.ID == 0 { // etcd's grpc-proxy lists itself
-				r.Problems = []health.Problem{{
-					Code: Proxy, Text: endpoint + " is a proxy that hides the members.", Next: "Set --endpoints to the client URL of a server.", Unknown: true,
-				}}
+				r.Problems = []health.Problem{health.CodeProxy.Unchecked(endpoint+" is a proxy that hides the members.",
+					"Set --endpoints to the client URL of a server.")}
 				continue
 			}
 			r.Nodes = append(r.Nodes, health.Member(m))

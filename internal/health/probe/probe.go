@@ -113,43 +113,41 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 		switch {
 		case a.report == r:
 		case errors.Is(a.err, rpctypes.ErrPermissionDenied):
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "login", Text: a.endpoint + ": permission denied.", Unknown: true, Next: "Run this command as a user with the role root.",
-			})
+			r.Problems = append(r.Problems, health.CodeLogin.Unchecked(a.endpoint+": permission denied.",
+				"Run this command as a user with the role root."))
 		case errors.Is(a.err, ErrLogin):
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "login", Text: a.err.Error() + ".", Unknown: true, Next: "Set --user and ETCDCTL_PASSWORD, or --cert and --key.",
-			})
+			r.Problems = append(r.Problems, health.CodeLogin.Unchecked(a.err.Error()+".",
+				"Set --user and ETCDCTL_PASSWORD, or --cert and --key."))
 		case errors.Is(a.err, remote.ErrNoLeader):
-			r.Problems = append(r.Problems, health.Problem{Code: "no-leader", Text: a.err.Error(), Next: "Start the nodes that are down, or the database."})
+			r.Problems = append(r.Problems, health.CodeNoLeader.Problem(a.err.Error(), "Start the nodes that are down, or the database."))
 		case errors.Is(a.err, errWaiting):
-			r.Problems = append(r.Problems, health.Problem{Code: "endpoint", Text: a.err.Error(), Next: "Start the other nodes, or fix that cause. The node keeps trying."})
+			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
+				"Start the other nodes, or fix that cause. The node keeps trying."))
 		case errors.Is(a.err, errStarting):
-			r.Problems = append(r.Problems, health.Problem{Code: "endpoint", Text: a.err.Error(), Next: "If this lasts, fix that cause."})
+			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(), "If this lasts, fix that cause."))
 		case errors.Is(a.err, errExited):
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "endpoint", Text: a.err.Error(), Next: "Fix that cause, and start the server unless it restarts by itself.",
-			})
+			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
+				"Fix that cause, and start the server unless it restarts by itself."))
 		case errors.Is(a.err, ErrTimeout):
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "endpoint", Text: a.err.Error(),
-				Next: "Allow more time: run keelson status with a longer --timeout, such as 20s. If there is still no answer, check that server and the network.",
-			})
+			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
+				"Allow more time: run keelson status with a longer --timeout, such as 20s. "+
+					"If there is still no answer, check that server and the network."))
 		case a.err != nil:
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "endpoint", Text: a.err.Error(),
-				Next: "If that server is stopped, start it. If it fails to start or is waiting to join a cluster, its log says why (journalctl -u keelson). Otherwise correct --endpoints or the TLS flags. An endpoint is a client URL, not a peer URL. A slow link needs a longer --timeout.",
-			})
+			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
+				"If that server is stopped, start it. "+
+					"If it fails to start or is waiting to join a cluster, its log says why (journalctl -u keelson). "+
+					"Otherwise correct --endpoints or the TLS flags. An endpoint is a client URL, not a peer URL. "+
+					"A slow link needs a longer --timeout."))
 		case a.report.ClusterID != r.ClusterID:
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "other-cluster", Text: fmt.Sprintf("%s serves other data: its cluster ID is %s, not %s.", a.endpoint, a.report.ClusterID, r.ClusterID),
-				Next: "Remove it from --endpoints, or correct its settings.",
-			})
+			r.Problems = append(r.Problems, health.CodeOtherCluster.Problem(
+				fmt.Sprintf("%s serves other data: its cluster ID is %s, not %s.", a.endpoint, a.report.ClusterID, r.ClusterID),
+				"Remove it from --endpoints, or correct its settings."))
 		case r.Datastore == health.Cluster && (disowns(r, a.report) || disowns(a.report, r)):
-			r.Problems = append(r.Problems, health.Problem{
-				Code: "other-cluster", Text: fmt.Sprintf("%s and %s are not members of the same cluster, so clients may see different data.", a.endpoint, r.Node(r.Via).Endpoint),
-				Next: "Stop the nodes that were removed, or left behind by --force-new-cluster, and keep their data directories. If a node has just been added, run keelson status again.",
-			})
+			r.Problems = append(r.Problems, health.CodeOtherCluster.Problem(
+				fmt.Sprintf("%s and %s are not members of the same cluster, so clients may see different data.",
+					a.endpoint, r.Node(r.Via).Endpoint),
+				"Stop the nodes that were removed, or left behind by --force-new-cluster, and keep their data directories. "+
+					"If a node has just been added, run keelson status again."))
 		default:
 			own := *a.report.Node(a.report.Via)
 			if n := r.Node(own.ID); n == nil && r.Datastore != health.Cluster {
