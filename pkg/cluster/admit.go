@@ -30,7 +30,7 @@ func (n *Node) describe(_ context.Context, caller profile) (profile, error) {
 	own := n.profile()
 	listed, isMember := (raftlog.Members{Members: own.Members}).Member(caller.ID)
 	if isMember && !own.otherCluster(caller) && !overlap(listed.PeerURLs, caller.claimed()) {
-		n.routes.hint(caller.claimed())
+		n.relocator.hint(caller.claimed())
 	}
 	return own, nil
 }
@@ -43,7 +43,7 @@ func (n *Node) profile() profile {
 	}
 	p.Process, p.History = n.process, n.History()
 	p.Ready, p.Size = n.WaitsFor() == "", n.set.ClusterSize
-	detours := n.routes.current()
+	detours := n.relocator.current()
 	p.MovedTo, p.Callers = detours[p.ID], detours.addresses()
 	return p
 }
@@ -123,7 +123,7 @@ func (n *Node) checkDeadVoters(ctx context.Context) error {
 		return nil
 	}
 	others := without(voters, n.id.Node)
-	seen := n.sight(ctx, memberAddresses(others), profile{})
+	seen := sight(ctx, n, memberAddresses(others), profile{})
 	// An empty node at a member's address is about to replace it.
 	down := slices.DeleteFunc(others, func(m raftlog.Member) bool { return seen.has(m.ID, m.PeerURLs) || seen.has(0, m.PeerURLs) })
 	if !clusterspec.PilesUp(len(voters), len(down)) {

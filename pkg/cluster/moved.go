@@ -17,7 +17,8 @@ import (
 // checkMoved handles a node whose settings name none of its member's peer URLs. If the member still
 // answers there, this node runs on a copy of its disk. It would hear from no leader, so it would
 // take the witness from the healthy nodes and acknowledge writes that they never see.
-func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
+func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
+	n := r.node
 	members, err := log.LastMembers()
 	if err != nil {
 		return withRescue(err)
@@ -26,15 +27,15 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
 	member := addresses(m.PeerURLs)
 	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) {
-		n.takeSeat() // there is nothing to compare, or nobody to mislead
+		r.takeSeat() // there is nothing to compare, or nobody to mislead
 		return nil
 	}
 	if overlap(addresses(n.self.PeerURLs), member) {
-		n.takeSeat()
+		r.takeSeat()
 		return nil
 	}
 	renumbered := n.set.automatic && seat.IsHere(n.dir)
-	if err := n.checkOthersURL(members); err != nil && !renumbered {
+	if err := r.checkOthersURL(members); err != nil && !renumbered {
 		return err
 	}
 	self := profile{Cluster: n.id.Cluster}
@@ -51,30 +52,31 @@ func (n *Node) checkMoved(ctx context.Context, log *raftlog.Log) error {
 		return fmt.Errorf("%w: %s is a copy of the data directory of node %x, which is running at %s. To add a node, move the copy aside, and start this node with --join and an empty data directory",
 			driver.ErrConfig, n.dir, m.ID, listed)
 	case renumbered:
-		n.takeSeat()
+		r.takeSeat()
 		n.log.WithField("listed", listed).Info("this node has new peer URLs: looking for the other members")
 	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return accepts(ctx, address) }):
-		n.movedFrom.Store(&m.PeerURLs)
+		r.movedFrom.Store(&m.PeerURLs)
 		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s, so the other nodes cannot reach it. %s",
 			listed, strings.Join(n.self.PeerURLs, ","), runbook.Moved(fmt.Sprintf("%x", m.ID), n.self.PeerURLs, n.set.TokenFile != ""))
 	}
 	return nil
 }
 
-func (n *Node) takeSeat() {
-	n.seated.Store(n.set.automatic)
-	n.routes.mu.Lock()
-	defer n.routes.mu.Unlock()
-	n.recordSeat()
+func (r *relocator) takeSeat() {
+	r.seated.Store(r.node.set.automatic)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.recordSeat()
 }
 
-// recordSeat is called with n.routes.mu held.
-func (n *Node) recordSeat() {
-	if !n.seated.Load() {
+// recordSeat is called with r.mu held.
+func (r *relocator) recordSeat() {
+	n := r.node
+	if !r.seated.Load() {
 		return
 	}
 	var urls []string
-	for _, m := range without(n.routes.members.Members, n.id.Node) {
+	for _, m := range without(r.members.Members, n.id.Node) {
 		urls = append(urls, m.PeerURLs...)
 	}
 	if err := seat.Take(n.dir, urls); err != nil {
@@ -84,7 +86,8 @@ func (n *Node) recordSeat() {
 
 // checkOthersURL refuses a moved node that has taken another member's address in a cluster with a
 // witness. It is usually a copy, which would take over while its original is down, and lock it out.
-func (n *Node) checkOthersURL(members raftlog.Members) error {
+func (r *relocator) checkOthersURL(members raftlog.Members) error {
+	n := r.node
 	own := addresses(n.self.PeerURLs)
 	for _, m := range members.Members {
 		if members.Witness != nil && overlap(addresses(m.PeerURLs), own) {
@@ -99,10 +102,10 @@ func (n *Node) checkOthersURL(members raftlog.Members) error {
 // others at which the node was not found. It is for keelson status.
 func (n *Node) MovedTo() []string {
 	m, _ := n.newest().Members().Member(n.id.Node)
-	if urls := n.routes.current()[m.ID]; urls != nil && !n.isSelf(m) {
+	if urls := n.relocator.current()[m.ID]; urls != nil && !n.isSelf(m) {
 		return urls
 	}
-	if from := n.movedFrom.Load(); from == nil || !slices.Equal(*from, m.PeerURLs) {
+	if from := n.relocator.movedFrom.Load(); from == nil || !slices.Equal(*from, m.PeerURLs) {
 		return nil
 	}
 	return n.self.PeerURLs

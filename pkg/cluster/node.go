@@ -71,8 +71,7 @@ type Node struct {
 	gate   gate
 
 	process    string // random
-	routes     routes
-	seated     atomic.Bool // the data directory is not a copy; see package seat
+	relocator  *relocator
 	departures departures
 
 	neighbors neighbors
@@ -95,8 +94,6 @@ type Node struct {
 
 	strayAt atomic.Pointer[time.Time] // when such a node last called
 	rival   atomic.Pointer[profile]   // a node of another cluster that answers at --join
-
-	movedFrom atomic.Pointer[[]string] // this member's peer URLs at the start, if it was not found there
 
 	claiming sync.Mutex // held while layout.Claimed is written
 
@@ -168,11 +165,7 @@ func (n *Node) connect(ms raftlog.Members) {
 	if err != nil {
 		n.log.WithError(err).Warn("cannot record that the database belongs to a cluster; trying again at the next start")
 	}
-	n.routes.mu.Lock()
-	defer n.routes.mu.Unlock()
-	n.routes.members = ms
-	n.route()
-	n.recordSeat()
+	n.relocator.useMembers(ms)
 }
 
 // Run implements driver.Backend.
@@ -222,7 +215,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 		n.running.Go(func() { n.backfill.Run(ctx) })
 	}
 	if n.set.automatic {
-		n.running.Go(func() { n.relocate(ctx) })
+		n.running.Go(func() { n.relocator.run(ctx) })
 		n.running.Go(func() { n.departures.run(ctx) })
 	}
 	if len(n.set.Join) > 0 {

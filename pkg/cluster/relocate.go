@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
@@ -24,8 +25,12 @@ const searchPause = time.Second
 // detours are the URLs of members that are not where the member list says, by ID.
 type detours map[uint64][]string
 
-// routes say where this node reaches the members.
-type routes struct {
+// relocator knows where this node reaches the members, and whether the node itself has moved.
+type relocator struct {
+	node      *Node
+	seated    atomic.Bool              // the data directory is not a copy; see package seat
+	movedFrom atomic.Pointer[[]string] // this member's peer URLs at the start, if it was not found there
+
 	mu      sync.Mutex
 	members raftlog.Members // mu; of the last connect
 	detours detours         // mu; replaced, never changed
@@ -33,13 +38,17 @@ type routes struct {
 	hinted  chan struct{}   // has room for one
 }
 
-func (r *routes) current() detours {
+func newRelocator(n *Node) *relocator {
+	return &relocator{node: n, hinted: make(chan struct{}, 1)}
+}
+
+func (r *relocator) current() detours {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.detours
 }
 
-func (r *routes) hint(peerURLs []string) {
+func (r *relocator) hint(peerURLs []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(peerURLs) == 0 || len(r.hints) > maxCallers {
@@ -52,7 +61,7 @@ func (r *routes) hint(peerURLs []string) {
 	}
 }
 
-func (r *routes) takeHints() (hints []string) {
+func (r *relocator) takeHints() (hints []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	hints, r.hints = r.hints, nil
@@ -70,8 +79,9 @@ func (d detours) addresses() []string {
 	return addresses(slices.Concat(slices.Collect(maps.Values(d))...))
 }
 
-// relocate searches while this node starts, while it has detours, and when another announces a move.
-func (n *Node) relocate(ctx context.Context) {
+// run searches while this node starts, while it has detours, and when another announces a move.
+func (r *relocator) run(ctx context.Context) {
+	n := r.node
 	// Once it is settled, a difference means that the operator has changed the list for a coming move.
 	settled := false
 	for jobs.Sleep(ctx, searchPause) {
@@ -80,29 +90,30 @@ func (n *Node) relocate(ctx context.Context) {
 		if ready && n.isSelf(listed) {
 			settled = true
 		}
-		if settled && len(n.routes.current()) == 0 {
+		if settled && len(r.current()) == 0 {
 			select {
-			case <-n.routes.hinted:
+			case <-r.hinted:
 			case <-ctx.Done():
 				return
 			}
 		}
-		if found := n.search(ctx, n.seated.Load() && !settled); ready && found[n.id.Node] == nil {
+		if found := r.search(ctx, r.seated.Load() && !settled); ready && found[n.id.Node] == nil {
 			settled = true
 		}
 	}
 }
 
-// search is one round of relocate.
-func (n *Node) search(ctx context.Context, mayAnnounce bool) detours {
+// search is one round of run.
+func (r *relocator) search(ctx context.Context, mayAnnounce bool) detours {
+	n := r.node
 	own := n.profile()
-	targets := slices.Concat(addresses(n.set.Join), memberAddresses(own.Members), own.Callers, n.routes.takeHints())
-	seen := n.sight(ctx, targets, own).of(own)
+	targets := slices.Concat(addresses(n.set.Join), memberAddresses(own.Members), own.Callers, r.takeHints())
+	seen := sight(ctx, n, targets, own).of(own)
 	found := seen.detours(without(own.Members, own.ID))
 	if mayAnnounce && !overlap(own.PeerURLs, n.self.PeerURLs) && !seen.has(own.ID, own.PeerURLs) {
 		found[own.ID] = n.self.PeerURLs
 	}
-	n.useDetours(found)
+	r.useDetours(found)
 	if log := n.newest(); log.Status().Leads {
 		updating, cancel := context.WithTimeout(ctx, joinTimeout)
 		defer cancel()
@@ -116,18 +127,27 @@ func (n *Node) search(ctx context.Context, mayAnnounce bool) detours {
 	return found
 }
 
-func (n *Node) useDetours(found detours) {
-	n.routes.mu.Lock()
-	defer n.routes.mu.Unlock()
-	if !maps.EqualFunc(found, n.routes.detours, slices.Equal) {
-		n.routes.detours = found
-		n.route()
+func (r *relocator) useDetours(found detours) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !maps.EqualFunc(found, r.detours, slices.Equal) {
+		r.detours = found
+		r.route()
 	}
 }
 
-// route points the transport at the members. The caller holds n.routes.mu.
-func (n *Node) route() {
-	r := &n.routes
+// useMembers follows a change of the member list.
+func (r *relocator) useMembers(ms raftlog.Members) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.members = ms
+	r.route()
+	r.recordSeat()
+}
+
+// route points the transport at the members. The caller holds r.mu.
+func (r *relocator) route() {
+	n := r.node
 	if self, ok := r.members.Member(n.id.Node); ok {
 		n.peers.Advertise(addresses(r.detours.urlsOf(self))...)
 	}
@@ -148,7 +168,7 @@ func (n *Node) route() {
 type sightings []description
 
 // sight asks the nodes at targets, and at every address that their answers name.
-func (n *Node) sight(ctx context.Context, targets []string, self profile) sightings {
+func sight(ctx context.Context, n *Node, targets []string, self profile) sightings {
 	return crawl(targets, byAddress, func(target string) (_ description, more []string) {
 		asking, cancel := dialing.WithTimeout(ctx, probeTimeout, target)
 		defer cancel()

@@ -59,9 +59,10 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
-		process: rand.Text(), routes: routes{hinted: make(chan struct{}, 1)},
+		process: rand.Text(),
 	}
 	n.departures.node = n
+	n.relocator = newRelocator(n)
 	n.waitsFor.Store(new(waitsForLeader))
 	if err := n.checkClaimed(); err != nil {
 		return nil, err
@@ -163,7 +164,7 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		return nil, withRescue(err)
 	}
 	if starting {
-		if err := n.checkMoved(ctx, log); err != nil {
+		if err := n.relocator.checkMoved(ctx, log); err != nil {
 			return nil, errors.Join(err, log.Close())
 		}
 	}

@@ -33,7 +33,7 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 		return view, err
 	}
 	stored := n.readStored(&view)
-	seen := n.sight(ctx, append(addresses(slices.Concat(own, peerURLs, seat.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
+	seen := sight(ctx, n, append(addresses(slices.Concat(own, peerURLs, seat.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
 	seen.describe(&view, stored, own)
 	for _, d := range seen {
 		if d.err == nil || slices.Contains(addresses(own), d.address) {
