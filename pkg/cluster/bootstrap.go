@@ -98,7 +98,7 @@ func (n *Node) bootstrapAlone(ctx context.Context, c *newcomer) error {
 			err = n.foundFirst(ctx, c)
 		}
 		if callers := c.knownCallers(); len(callers) > 0 { // also during a long restore
-			return n.giveWay("this node has been up before: the node at " + callers[0] + " takes this node for a member of its cluster")
+			return n.rivals.giveWay("this node has been up before: the node at " + callers[0] + " takes this node for a member of its cluster")
 		}
 		return err
 	})

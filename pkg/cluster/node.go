@@ -72,6 +72,7 @@ type Node struct {
 
 	process    string // random
 	relocator  *relocator
+	rivals     *rivals
 	departures departures
 
 	neighbors neighbors
@@ -88,14 +89,6 @@ type Node struct {
 	backfill *backfill.Node // nil without ShareHistory
 
 	admitting sync.Mutex // held by addNewcomer
-
-	founded  time.Time    // when this process began with an empty data directory; else zero
-	strayLog jobs.Limiter // of calls from a node of another cluster
-
-	strayAt atomic.Pointer[time.Time] // when such a node last called
-	rival   atomic.Pointer[profile]   // a node of another cluster that answers at --join
-
-	claiming sync.Mutex // held while layout.Claimed is written
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
@@ -179,7 +172,7 @@ func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 // Serve implements datastore.Node.
 func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), failed func(error)) {
 	n.self.ClientURLs = clientURLs
-	n.grpc = grpc.NewServer(slices.Concat(n.strangerOptions(failed), api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
+	n.grpc = grpc.NewServer(slices.Concat(n.rivals.strangerOptions(failed), api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
 	n.api = api
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
@@ -219,7 +212,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 		n.running.Go(func() { n.departures.run(ctx) })
 	}
 	if len(n.set.Join) > 0 {
-		n.running.Go(func() { failed(n.watchRivals(ctx)) })
+		n.running.Go(func() { failed(n.rivals.watch(ctx)) })
 	}
 	if n.set.CorruptCheckTime > 0 {
 		n.running.Go(func() { n.compareOften(ctx) })

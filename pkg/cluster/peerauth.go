@@ -161,7 +161,7 @@ func (n *Node) admit(ctx context.Context, call *tap.Info) (context.Context, erro
 	}
 	if err := n.checkCaller(cert, call.FullMethodName); err != nil {
 		n.lookAgain(func() {
-			// --join often names this node, and watchRivals needs no answer from it.
+			// --join often names this node, and rivals.watch needs no answer from it.
 			own := cert.Equal(n.certs.Client().Certificates[0].Leaf)
 			if !own && !n.gate.hasServed(cert) && n.gate.refusals.Allow("", time.Minute) {
 				n.log.WithError(err).WithField("remote-addr", from.Addr.String()).Warn("refused a request on the peer port")

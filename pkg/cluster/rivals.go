@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,21 +37,31 @@ const (
 		`move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
 )
 
+// rivals notices the nodes of other clusters, and decides whether this node gives way to them.
+type rivals struct {
+	node     *Node
+	founded  time.Time                 // when this process began with an empty data directory; else zero
+	found    atomic.Pointer[profile]   // a node of another cluster that answers at --join
+	strayAt  atomic.Pointer[time.Time] // when a node of another cluster last called
+	strayLog jobs.Limiter              // of such calls
+	claiming sync.Mutex                // held while layout.Claimed is written
+}
+
 // strangerOptions protect a cluster from its first node after that node has lost its data.
 // If its settings name only itself, and no node calls it in time, it begins again under its old IDs.
 // The other nodes would pass writes to it and acknowledge them, and Raft could take its
 // entries for theirs. So a node that has never had other members serves no node, and fails
 // when one of them takes it for a member.
-func (n *Node) strangerOptions(failed func(error)) []grpc.ServerOption {
+func (r *rivals) strangerOptions(failed func(error)) []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, call *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := n.refuseStranger(ctx, call.FullMethod, failed); err != nil {
+			if err := r.refuseStranger(ctx, call.FullMethod, failed); err != nil {
 				return nil, err
 			}
 			return handler(ctx, req)
 		}),
 		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, call *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := n.refuseStranger(s.Context(), call.FullMethod, failed); err != nil {
+			if err := r.refuseStranger(s.Context(), call.FullMethod, failed); err != nil {
 				return err
 			}
 			return handler(srv, s)
@@ -57,9 +69,10 @@ func (n *Node) strangerOptions(failed func(error)) []grpc.ServerOption {
 	}
 }
 
-func (n *Node) refuseStranger(ctx context.Context, method string, failed func(error)) error {
-	if !n.alwaysAlone() {
-		if origin := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(origin) == 1 && n.newest().OtherHistory(origin[0]) && n.noteStray() {
+func (r *rivals) refuseStranger(ctx context.Context, method string, failed func(error)) error {
+	n := r.node
+	if !r.alwaysAlone() {
+		if origin := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(origin) == 1 && n.newest().OtherHistory(origin[0]) && r.noteStray() {
 			n.log.Error(`a node of another cluster takes this node for one of its members: the two have different histories. Keep every data directory, and see "Nodes that started empty" in docs/cluster-recovery.md`)
 		}
 		return nil
@@ -69,31 +82,31 @@ func (n *Node) refuseStranger(ctx context.Context, method string, failed func(er
 	waiting, cancel := context.WithTimeout(ctx, n.set.ElectionTimeout)
 	defer cancel()
 	head, err := n.newest().Head(waiting)
-	if !n.alwaysAlone() {
+	if !r.alwaysAlone() {
 		return nil
 	}
-	if strings.HasPrefix(method, raftService) && n.outranks(ctx) {
-		n.noteStray()
+	if strings.HasPrefix(method, raftService) && r.outranks(ctx) {
+		r.noteStray()
 		return status.Error(codes.Unavailable, "this node was restored, and has started the cluster again: run keelson join --rejoin")
 	}
 	if !known && strings.HasPrefix(method, raftService) {
 		if err == nil {
-			failed(n.claimed(ctx, head == 0))
+			failed(r.claimed(ctx, head == 0))
 		}
 		return nil // the handler refuses it, and says why
 	}
 	if err == nil && known {
-		failed(n.giveWay(fmt.Sprintf("node %x takes this node for a member of its cluster, but this node has never had other members", from)))
+		failed(r.giveWay(fmt.Sprintf("node %x takes this node for a member of its cluster, but this node has never had other members", from)))
 	}
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
 }
 
 // outranks reports whether this node was restored in place of the caller's cluster, which does not serve.
-func (n *Node) outranks(call context.Context) bool {
-	if !seat.Load(n.dir).Founder {
+func (r *rivals) outranks(call context.Context) bool {
+	if !seat.Load(r.node.dir).Founder {
 		return false
 	}
-	callers := n.survey(call, raftpeer.CallerAddresses(call), profile{}).members
+	callers := r.node.survey(call, raftpeer.CallerAddresses(call), profile{}).members
 	return !slices.ContainsFunc(callers, func(p profile) bool { return p.Leader != 0 })
 }
 
@@ -102,101 +115,103 @@ func (n *Node) outranks(call context.Context) bool {
 // an established cluster. So the result, with which the node stops, is nil unless the node
 // has no writes, or the caller's cluster has been running and either shares this node's
 // token, which no stray does, or this node has only just begun empty.
-func (n *Node) claimed(ctx context.Context, unwritten bool) error {
+func (r *rivals) claimed(ctx context.Context, unwritten bool) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	cluster := md.Get(headerCluster)
 	if len(cluster) != 1 {
 		return nil
 	}
 	what := fmt.Sprintf("a node of cluster %.16s takes this node for one of its members, but this node has founded a cluster of its own", cluster[0])
-	young := !n.founded.IsZero() && time.Since(n.founded) < foundingTime
-	if unwritten || (young || n.set.TokenFile != "") && len(md.Get(headerOrigin)) > 0 {
-		return n.giveWay(what)
+	young := !r.founded.IsZero() && time.Since(r.founded) < foundingTime
+	if unwritten || (young || r.node.set.TokenFile != "") && len(md.Get(headerOrigin)) > 0 {
+		return r.giveWay(what)
 	}
-	if n.noteStray() {
-		n.log.Errorf("%s, and keeps serving it. If this node belongs to the other cluster, stop it now: its writes never reach that cluster. Then %s. Otherwise stop the other cluster's nodes, or remove this address from their members", what, wayBack)
+	if r.noteStray() {
+		r.node.log.Errorf("%s, and keeps serving it. If this node belongs to the other cluster, stop it now: its writes never reach that cluster. Then %s. Otherwise stop the other cluster's nodes, or remove this address from their members", what, wayBack)
 	}
 	return nil
 }
 
 // noteStray records a call from another cluster for keelson status, and reports whether to log it.
-func (n *Node) noteStray() bool {
-	n.strayAt.Store(new(time.Now()))
-	return n.strayLog.Allow("", time.Minute)
+func (r *rivals) noteStray() bool {
+	r.strayAt.Store(new(time.Now()))
+	return r.strayLog.Allow("", time.Minute)
 }
 
 // giveWay returns the error with which the node stops, and refuses later starts.
-func (n *Node) giveWay(what string) error {
-	n.claiming.Lock()
-	defer n.claiming.Unlock()
-	path := filepath.Join(n.dir, layout.Claimed)
+func (r *rivals) giveWay(what string) error {
+	r.claiming.Lock()
+	defer r.claiming.Unlock()
+	path := filepath.Join(r.node.dir, layout.Claimed)
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
 		err = durable.Write(path, []byte(what))
 	}
-	return errors.Join(n.errClaimed(what), err)
+	return errors.Join(r.errClaimed(what), err)
 }
 
-func (n *Node) errClaimed(what string) error {
+func (r *rivals) errClaimed(what string) error {
 	return fmt.Errorf("%w: %s. Either it started with an empty data directory, "+
 		"or you rescued or restored it and an old node has started again. "+
 		"Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, "+
 		"stop the other cluster's nodes, and delete %s. To return to the other cluster instead, %s",
-		driver.ErrConfig, what, n.dir, filepath.Join(n.dir, layout.Claimed), wayBack)
+		driver.ErrConfig, what, r.node.dir, filepath.Join(r.node.dir, layout.Claimed), wayBack)
 }
 
 // checkClaimed refuses a start after giveWay has stopped the node, and notes an empty start.
-func (n *Node) checkClaimed() error {
+func (r *rivals) checkClaimed() error {
+	n := r.node
 	if what, err := os.ReadFile(filepath.Join(n.dir, layout.Claimed)); err == nil {
-		return n.errClaimed(string(what))
+		return r.errClaimed(string(what))
 	}
 	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
-		n.founded = time.Now()
+		r.founded = time.Now()
 	}
 	return nil
 }
 
 // Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.
 func (n *Node) Formation() (size int, rival string) {
-	if found := n.rival.Load(); found != nil {
+	if found := n.rivals.found.Load(); found != nil {
 		rival = "its --join leads to " + found.String()
-	} else if at := n.strayAt.Load(); at != nil && time.Since(*at) < 2*rivalPause {
+	} else if at := n.rivals.strayAt.Load(); at != nil && time.Since(*at) < 2*rivalPause {
 		rival = "that cluster counts it as a member"
 	}
 	return n.set.ClusterSize, rival
 }
 
 // alwaysAlone reports whether this node is the only member that its cluster has ever had.
-func (n *Node) alwaysAlone() bool {
-	ms := n.newest().Members()
-	return len(ms.Members) == 1 && ms.Members[0].ID == n.id.Node && len(ms.Removed) == 0
+func (r *rivals) alwaysAlone() bool {
+	ms := r.node.newest().Members()
+	return len(ms.Members) == 1 && ms.Members[0].ID == r.node.id.Node && len(ms.Removed) == 0
 }
 
-// The time between the checks of watchRivals, which are rare in a cluster that is complete.
+// The time between the checks of watch, which are rare in a cluster that is complete.
 const (
 	rivalPause     = 5 * time.Second
 	rareRivalPause = time.Minute
 )
 
-// watchRivals notices that --join leads to another cluster, as when the flag was forgotten at the
+// watch notices that --join leads to another cluster, as when the flag was forgotten at the
 // first start. A node that has never had other members then stops, unless the other cluster may be the
 // mistake: with --cluster-size, a node that has writes was not told to give way. Any other node only
 // reports it.
-func (n *Node) watchRivals(ctx context.Context) error {
+func (r *rivals) watch(ctx context.Context) error {
+	n := r.node
 	for {
 		own := n.profile()
 		found := n.survey(ctx, addresses(n.set.Join), profile{PeerURLs: own.PeerURLs}).members // so an empty node learns of this one
 		pause := rivalPause
-		isRival := func(p profile) bool { return own.otherCluster(p) || !n.alwaysAlone() && own.splitFrom(p) }
+		isRival := func(p profile) bool { return own.otherCluster(p) || !r.alwaysAlone() && own.splitFrom(p) }
 		switch at := slices.IndexFunc(found, isRival); {
 		case at < 0:
-			n.rival.Store(nil)
-			if !n.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
+			r.found.Store(nil)
+			if !r.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
 				pause = rareRivalPause
 			}
-		case n.alwaysAlone() && !seat.Load(n.dir).Founder && (!n.set.mayFound() || n.unwritten(ctx)):
+		case r.alwaysAlone() && !seat.Load(n.dir).Founder && (!n.set.mayFound() || r.unwritten(ctx)):
 			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", errOwnData(n.dir), found[at])
-		case n.rival.Swap(&found[at]) == nil:
+		case r.found.Swap(&found[at]) == nil:
 			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])
 		}
 		if !jobs.Sleep(ctx, pause) {
@@ -205,7 +220,7 @@ func (n *Node) watchRivals(ctx context.Context) error {
 	}
 }
 
-func (n *Node) unwritten(ctx context.Context) bool {
-	head, err := n.newest().Head(ctx)
+func (r *rivals) unwritten(ctx context.Context) bool {
+	head, err := r.node.newest().Head(ctx)
 	return err == nil && head == 0
 }

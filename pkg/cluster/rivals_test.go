@@ -12,20 +12,21 @@ import (
 // Each node of the other cluster calls on several streams at once.
 func TestGiveWayToConcurrentCallers(t *testing.T) {
 	n := &Node{dir: t.TempDir()}
+	r := &rivals{node: n}
 	if err := os.Mkdir(filepath.Join(n.dir, filepath.Dir(layout.Claimed)), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	want := n.errClaimed("claimed").Error()
+	want := r.errClaimed("claimed").Error()
 	var callers sync.WaitGroup
 	for range 16 {
 		callers.Go(func() {
-			if err := n.giveWay("claimed"); err.Error() != want {
+			if err := r.giveWay("claimed"); err.Error() != want {
 				t.Errorf("got %q, want %q", err, want)
 			}
 		})
 	}
 	callers.Wait()
-	if err := n.checkClaimed(); err == nil || err.Error() != want {
+	if err := r.checkClaimed(); err == nil || err.Error() != want {
 		t.Errorf("the next start: %v", err)
 	}
 }

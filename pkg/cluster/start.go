@@ -63,8 +63,9 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	n.departures.node = n
 	n.relocator = newRelocator(n)
+	n.rivals = &rivals{node: n}
 	n.waitsFor.Store(new(waitsForLeader))
-	if err := n.checkClaimed(); err != nil {
+	if err := n.rivals.checkClaimed(); err != nil {
 		return nil, err
 	}
 	if err := n.loadCertificates(ctx); err != nil {
