@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -31,8 +32,16 @@ func patience(took time.Duration) time.Duration {
 	return min(hashPatience+hashFactor*took, hashTimeout)
 }
 
+// comparer finds damage in this node's data, and differences between the nodes.
+type comparer struct {
+	node       *Node
+	uncompared atomic.Int64  // how often a node's data could not be compared
+	suspect    chan struct{} // from suspectDamage to findDamage
+}
+
 // compareOften compares the data of all nodes while this one leads.
-func (n *Node) compareOften(ctx context.Context) {
+func (c *comparer) compareOften(ctx context.Context) {
+	n := c.node
 	ticker := time.NewTicker(n.set.CorruptCheckTime)
 	defer ticker.Stop()
 	for {
@@ -44,7 +53,7 @@ func (n *Node) compareOften(ctx context.Context) {
 		if !n.newest().Status().Leads {
 			continue
 		}
-		err := n.Compare(ctx)
+		err := c.compare(ctx)
 		jobs.Report(ctx, jobs.CorruptCheck, err)
 		if err != nil && ctx.Err() == nil {
 			n.log.WithError(err).Warn("comparing the data of the nodes failed; trying again at the next interval")
@@ -59,32 +68,35 @@ var errDamaged = errors.New("the node's data is damaged: its log says where")
 // that of most nodes that answer. As in etcd, all nodes then refuse writes until an
 // operator disarms the alarm. If this node's own data is damaged, it hands over the
 // leadership, and the next leader compares the others.
-func (n *Node) Compare(ctx context.Context) error {
+func (n *Node) Compare(ctx context.Context) error { return n.comparer.compare(ctx) }
+
+func (c *comparer) compare(ctx context.Context) error {
+	n := c.node
 	st, err := n.server.Serving(ctx)
 	if err != nil {
 		return err
 	}
 	revision, _ := st.Revision()
 	start := time.Now()
-	own, err := n.ownHash(ctx, st, revision)
+	own, err := c.ownHash(ctx, st, revision)
 	limit := patience(time.Since(start))
 	if errors.Is(err, errDamaged) {
-		return errors.Join(n.alarm(ctx, st, n.id.Node, err), n.newest().HandOver(ctx))
+		return errors.Join(c.alarm(ctx, st, n.id.Node, err), n.newest().HandOver(ctx))
 	}
 	if err != nil {
 		return err
 	}
 	having := map[uint32][]uint64{own.Hash: {n.id.Node}} // nodes by their hash
 	for _, m := range without(n.newest().Members().Members, n.id.Node) {
-		hash, err := n.hashOf(ctx, m.ID, own, limit)
+		hash, err := c.hashOf(ctx, m.ID, own, limit)
 		if errors.Is(err, errDamaged) {
-			if err := n.alarm(ctx, st, m.ID, err); err != nil {
+			if err := c.alarm(ctx, st, m.ID, err); err != nil {
 				return err
 			}
 			continue
 		}
 		if err != nil {
-			n.uncompared.Add(1)
+			c.uncompared.Add(1)
 			n.log.WithError(err).WithField("node", fmt.Sprintf("%x", m.ID)).Warn("the node's data could not be compared; trying again at the next interval")
 			continue
 		}
@@ -105,7 +117,7 @@ func (n *Node) Compare(ctx context.Context) error {
 			cause = fmt.Errorf("%w; neither side has more nodes, so the leader may be the wrong one: keep both data directories", cause)
 		}
 		for _, id := range nodes {
-			if err := n.alarm(ctx, st, id, cause); err != nil {
+			if err := c.alarm(ctx, st, id, cause); err != nil {
 				return err
 			}
 		}
@@ -122,14 +134,15 @@ var errTie = errors.New(`this node's data differs from that of the other nodes, 
 // compareFirst returns an error if this node's data is damaged, or if at least as many
 // nodes have other data as have the same, this one included. Nodes that do not answer
 // do not count, as in etcd.
-func (n *Node) compareFirst(ctx context.Context) error {
+func (c *comparer) compareFirst(ctx context.Context) error {
+	n := c.node
 	st, err := n.server.Serving(ctx)
 	if err != nil {
 		return nil //nolint:nilerr // the server is ending
 	}
 	revision, _ := st.Revision()
 	start := time.Now()
-	own, err := n.ownHash(ctx, st, revision)
+	own, err := c.ownHash(ctx, st, revision)
 	if errors.Is(err, errDamaged) {
 		return fmt.Errorf("--feature-gates=InitialCorruptCheck: %w", err)
 	}
@@ -139,7 +152,7 @@ func (n *Node) compareFirst(ctx context.Context) error {
 	}
 	limit, same, other := patience(time.Since(start)), 1, 0
 	for _, m := range without(n.newest().Members().Members, n.id.Node) {
-		switch hash, err := n.hashOf(ctx, m.ID, own, limit); {
+		switch hash, err := c.hashOf(ctx, m.ID, own, limit); {
 		case err != nil:
 			n.log.WithError(err).WithField("node", fmt.Sprintf("%x", m.ID)).Info("this node's data could not be compared with that of another node")
 		case hash == own.Hash:
@@ -158,42 +171,42 @@ func (n *Node) compareFirst(ctx context.Context) error {
 }
 
 // alarm raises the CORRUPT alarm for node id.
-func (n *Node) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
-	n.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
+func (c *comparer) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
+	c.node.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
 		Error("a node's data is damaged, and all nodes refuse writes until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster-recovery.md describes, and disarm the alarm")
 	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
 	return err
 }
 
 // ownHash is this node's hash at revision, or errDamaged.
-func (n *Node) ownHash(ctx context.Context, st *store.Store, revision int64) (store.HashKV, error) {
+func (c *comparer) ownHash(ctx context.Context, st *store.Store, revision int64) (store.HashKV, error) {
 	hash, err := st.HashKV(ctx, revision)
 	if errors.Is(err, eventlog.ErrCorrupt) {
-		n.log.WithError(err).Error("this node's data is damaged")
+		c.node.log.WithError(err).Error("this node's data is damaged")
 		return hash, errDamaged
 	}
 	return hash, err
 }
 
 // suspectDamage wakes findDamage.
-func (n *Node) suspectDamage() {
+func (c *comparer) suspectDamage() {
 	select {
-	case n.suspect <- struct{}{}:
+	case c.suspect <- struct{}{}:
 	default:
 	}
 }
 
 // findDamage reads all data after a node has refused this node's snapshot. If the fault is here
 // and not with the receiver, the store notes it for status and the metrics.
-func (n *Node) findDamage(ctx context.Context) {
+func (c *comparer) findDamage(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.suspect:
+		case <-c.suspect:
 		}
-		if st, err := n.server.Serving(ctx); err == nil {
-			_, _ = n.ownHash(ctx, st, 0) // it logs damage; the next snapshot repeats the search
+		if st, err := c.node.server.Serving(ctx); err == nil {
+			_, _ = c.ownHash(ctx, st, 0) // it logs damage; the next snapshot repeats the search
 		}
 	}
 }
@@ -208,27 +221,27 @@ const hashMethod = "/" + hashService + "/HashKV"
 const hashService = "keelson.embed.v1.Data"
 
 // serveHash answers the others.
-func (n *Node) serveHash(s grpc.ServiceRegistrar) {
+func (c *comparer) serveHash(s grpc.ServiceRegistrar) {
 	raftpeer.Serve(s, hashService, raftpeer.Unary("HashKV", func(ctx context.Context, decode func(any) error) (any, error) {
 		request := new(pb.HashKVRequest)
 		if err := decode(request); err != nil {
 			return nil, err
 		}
-		return n.hash(ctx, request.Revision)
+		return c.hash(ctx, request.Revision)
 	}))
 }
 
 // hash returns this node's hash at revision, one of damagedRevision, or an empty one
 // if there is no such revision although the node has all that is committed.
-func (n *Node) hash(ctx context.Context, revision int64) (*pb.HashKVResponse, error) {
-	st, err := n.server.Serving(ctx)
+func (c *comparer) hash(ctx context.Context, revision int64) (*pb.HashKVResponse, error) {
+	st, err := c.node.server.Serving(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := st.Fence(ctx); err != nil {
 		return nil, err
 	}
-	hash, err := n.ownHash(ctx, st, revision)
+	hash, err := c.ownHash(ctx, st, revision)
 	switch {
 	case errors.Is(err, errDamaged):
 		return &pb.HashKVResponse{HashRevision: damagedRevision}, nil
@@ -240,8 +253,8 @@ func (n *Node) hash(ctx context.Context, revision int64) (*pb.HashKVResponse, er
 
 // hashOf asks node id for its hash at the revision of own, and waits for at most limit.
 // Every error except errDamaged means that the two cannot be compared.
-func (n *Node) hashOf(ctx context.Context, id uint64, own store.HashKV, limit time.Duration) (uint32, error) {
-	conn := n.peers.Conn(id)
+func (c *comparer) hashOf(ctx context.Context, id uint64, own store.HashKV, limit time.Duration) (uint32, error) {
+	conn := c.node.peers.Conn(id)
 	if conn == nil {
 		return 0, errors.New("not connected to the node")
 	}

@@ -52,7 +52,8 @@ func TestHashHangs(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if _, err := n.hashOf(ctx, 2, store.HashKV{}, 100*time.Millisecond); err == nil || !strings.Contains(err.Error(), "no answer within 100ms") {
+	c := &comparer{node: n}
+	if _, err := c.hashOf(ctx, 2, store.HashKV{}, 100*time.Millisecond); err == nil || !strings.Contains(err.Error(), "no answer within 100ms") {
 		t.Errorf("hashOf: %v", err)
 	}
 }

@@ -18,7 +18,7 @@ func (n *Node) Metrics() []prometheus.Collector {
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: "keelson", Name: "uncompared_nodes_total",
 			Help: "Number of times that the periodic corruption check could not compare a node's data with the leader's data.",
-		}, func() float64 { return float64(n.uncompared.Load()) }),
+		}, func() float64 { return float64(n.comparer.uncompared.Load()) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "keelson", Name: "raft_log_bytes",
 			Help: "Size of the Raft log's files. A file is removed only after its entries are durable in the database.",

@@ -92,9 +92,7 @@ type Node struct {
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
-	uncompared atomic.Int64 // how often a node's data could not be compared
-
-	suspect chan struct{} // from suspectDamage to findDamage
+	comparer comparer
 
 	waitsFor atomic.Pointer[string] // before this node is ready; empty: nothing
 
@@ -176,7 +174,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.api = api
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
-	n.serveHash(n.grpc)
+	n.comparer.serveHash(n.grpc)
 	n.serveWitness(n.grpc)
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
@@ -201,7 +199,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.running.Go(func() { n.watchLeader(ctx) })
 	n.running.Go(func() { n.watchDisks(ctx) })
 	n.running.Go(func() { n.watchLag(ctx) })
-	n.running.Go(func() { n.findDamage(ctx) })
+	n.running.Go(func() { n.comparer.findDamage(ctx) })
 	n.running.Go(func() { n.keepWitness(ctx) })
 	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
 	if n.backfill != nil {
@@ -215,7 +213,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 		n.running.Go(func() { failed(n.rivals.watch(ctx)) })
 	}
 	if n.set.CorruptCheckTime > 0 {
-		n.running.Go(func() { n.compareOften(ctx) })
+		n.running.Go(func() { n.comparer.compareOften(ctx) })
 	}
 }
 

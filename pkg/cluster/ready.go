@@ -34,7 +34,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 	if n.set.InitialCorruptCheck && ctx.Err() == nil {
 		n.waitsFor.Store(new(waitsForCheck))
 		n.log.Info("not ready yet: waiting for " + waitsForCheck)
-		if err := n.compareFirst(ctx); err != nil {
+		if err := n.comparer.compareFirst(ctx); err != nil {
 			return err
 		}
 	}

@@ -75,10 +75,10 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		return nil, errors.Join(err, n.closeListeners())
 	}
 	n.self.ID = n.id.Node
-	n.suspect = make(chan struct{}, 1)
+	n.comparer = comparer{node: n, suspect: make(chan struct{}, 1)}
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
-		OnDamage: n.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
+		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
 	})
 	return n, nil
 }
