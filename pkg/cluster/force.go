@@ -65,6 +65,9 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
 	}
+	if err := os.RemoveAll(filepath.Join(n.dir, layout.Removed)); err != nil { // the write below syncs the directory
+		return err
+	}
 	n.warnOfOldPeerURLs(members)
 	return durable.Write(used, nil) // after a crash before this, the only member is forced again
 }

@@ -138,7 +138,7 @@ func (l *nodeLog) Close() error {
 	l.mu.Unlock()
 	if errors.Is(l.Err(), raftlog.ErrRemoved) {
 		if err := durable.Write(filepath.Join(l.node.dir, layout.Removed), nil); err != nil {
-			l.node.log.WithError(err).Warn("keelson check will not know that this node was removed")
+			l.node.log.WithError(err).Warn("cannot record that this node was removed: do not start it again with this data directory")
 		}
 	}
 	return l.Log.Close()

@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -42,7 +39,6 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {
-		_ = os.Remove(filepath.Join(n.dir, layout.Removed)) // only a node that was forced has it
 		n.waitsFor.Store(new(string))
 		ready()
 	}

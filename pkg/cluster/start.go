@@ -31,7 +31,7 @@ import (
 //
 //	inspect   resolve reads the node's identity, and checkClaimed the marker of an earlier stop
 //	decide    identify resumes, founds or joins a cluster; the rules of --join are in formation.go
-//	prepare   restore, adoptClusterID and force change the closed data
+//	prepare   restore, adoptClusterID and force change the closed data; checkRemoved stops a removed node that was not forced
 //	open      raftlog.Open locks the directory
 //	recheck   under that lock it checks the identity again, and that a joining node has no data;
 //	          checkMoved then looks for a running original of this directory
@@ -157,6 +157,9 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	if starting {
 		if err := n.force(ctx, opt); err != nil {
 			return nil, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
+		}
+		if err := checkRemoved(n.dir); err != nil {
+			return nil, err
 		}
 		n.opened = true
 	}

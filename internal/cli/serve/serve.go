@@ -27,6 +27,11 @@ import (
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
+const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, "+
+	"but keep the directory until you know that the cluster is healthy and has all the data. "+
+	"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; "+
+	"or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it"
+
 // Run serves until a signal arrives or the server fails.
 func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, func(*logrus.Entry) {}) }
 
@@ -39,7 +44,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
 	err := run(ctx, c, prepare, note.Started)
 	if errors.Is(err, datastore.ErrRemoved) {
-		note.End(advice.Hint(err, ": to add it again, run keelson join --rejoin"))
+		note.End(advice.Hint(err, ". To add it again, run keelson join --rejoin"))
 	} else {
 		note.End(err)
 	}
@@ -95,6 +100,9 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 		log.Info("stopped by a signal before it was ready")
 		return nil
 	}
+	if errors.Is(err, datastore.ErrRemoved) {
+		return fail(log, err, removedText)
+	}
 	if err != nil {
 		return fail(log, err, "keelson could not start")
 	}
@@ -110,10 +118,7 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	notify(log, daemon.SdNotifyStopping)
 	switch err := server.Close(); {
 	case errors.Is(err, datastore.ErrRemoved):
-		return fail(log, err, "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, "+
-			"but keep the directory until you know that the cluster is healthy and has all the data. "+
-			"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; "+
-			"or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it")
+		return fail(log, err, removedText)
 	case err != nil:
 		return fail(log, err, "keelson had to stop")
 	}

@@ -62,6 +62,9 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		}
 		j.add("let this node serve, although it has given way to another cluster", func(context.Context) error { return remove(claimed) })
 	}
+	if removed := filepath.Join(j.DataDir, layout.Removed); j.Job == JobKeep && j.Recover && exists(removed) {
+		j.add("let this node serve, although it was removed", func(context.Context) error { return remove(removed) })
+	}
 	switch j.Job {
 	case JobAdd:
 		j.planSnapshotDir(settings)

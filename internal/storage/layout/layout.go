@@ -72,7 +72,7 @@ const (
 	Claimed = Raft + "/claimed"
 
 	// Removed says that the cluster has removed the node, whose Raft log often ends before that entry.
-	// Only keelson check reads it.
+	// Such a node starts only if it is forced.
 	Removed = Raft + "/removed"
 
 	// ForceUsed says that --force-new-cluster has been in the settings ever since it was obeyed or refused.
