@@ -1,6 +1,8 @@
-// Package jobs makes failures of background work visible. Such work has no client to return
-// an error to, so it reports each attempt to the Monitor in its context. A job that keeps
-// failing is logged, shown in a metric, and fails the health checks.
+// Package jobs declares what a server does by itself. Table has a row for each job, owners start their goroutines as a
+// Group, and Actions is the switch and the record for the jobs that could do harm.
+//
+// Background work has no client to return an error to, so it reports each attempt to the Monitor in its context.
+// A job that keeps failing is logged, shown in a metric, and fails the health checks.
 package jobs
 
 import (
@@ -13,33 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 )
-
-// Job names background work in logs, metrics and health checks.
-type Job string
-
-// The jobs. docs/monitoring.md explains them.
-const (
-	AutoCompaction Job = "auto_compaction"
-	Backup         Job = "backup"
-	Compaction     Job = "compaction"
-	CorruptCheck   Job = "corrupt_check"
-	DeadSessions   Job = "dead_sessions"
-	Follow         Job = "follow"
-	History        Job = "history"
-	HistoryCleanup Job = "history_cleanup"
-	LeaseClaim     Job = "lease_claim"
-	LeaseDeadlines Job = "lease_deadlines"
-	LeaseExpiry    Job = "lease_expiry"
-	Poll           Job = "poll"
-	Progress       Job = "progress"
-	Size           Job = "size"
-	Write          Job = "write"
-)
-
-var all = []Job{
-	AutoCompaction, Backup, Compaction, CorruptCheck, DeadSessions, Follow, History, HistoryCleanup,
-	LeaseClaim, LeaseDeadlines, LeaseExpiry, Poll, Progress, Size, Write,
-}
 
 // essential reports whether clients get wrong results without j. The other jobs do not affect
 // readiness: they tend to fail on all servers at once, which would then all be taken offline.
@@ -153,7 +128,7 @@ func (m *Monitor) Recent(job Job) error {
 // Check returns an error that names the jobs that keep failing. It omits the causes, because
 // health checks need no login.
 func (m *Monitor) Check(essentialOnly bool) (err error) {
-	for _, job := range all {
+	for _, job := range monitored {
 		if (job.essential() || !essentialOnly) && m.Failing(job) {
 			err = errors.Join(err, fmt.Errorf("%s keeps failing; the log has the cause", job))
 		}
@@ -164,7 +139,7 @@ func (m *Monitor) Check(essentialOnly bool) (err error) {
 // Collectors returns the metrics of all jobs.
 func (m *Monitor) Collectors() []prometheus.Collector {
 	collectors := []prometheus.Collector{m.failures}
-	for _, job := range all {
+	for _, job := range monitored {
 		m.failures.WithLabelValues(string(job))
 		collectors = append(collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "keelson_background_failing", Help: "Whether a background job keeps failing.", ConstLabels: prometheus.Labels{"task": string(job)},

@@ -59,7 +59,7 @@ func TestJobsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, job := range all {
+	for _, job := range monitored {
 		if !strings.Contains(string(page), "`"+string(job)+"`") {
 			t.Errorf("docs/monitoring.md lacks %s", job)
 		}

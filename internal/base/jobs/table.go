@@ -1,0 +1,304 @@
+package jobs
+
+import "slices"
+
+// This file lists everything that a server does by itself. To add a job:
+//
+//  1. Add a constant and a row.
+//  2. If it has a goroutine, put it into its owner's list of tasks, or run it with Do. TestEveryGoroutineHasARow in pkg/embed checks that.
+//  3. If it moves a role, changes the members or ends a database session, make it an action. Ask Actions.Allowed before it acts,
+//     and call Actions.Took afterwards.
+//  4. If it changes anything, name the test in which it meets something harmless that looks like its trigger.
+//  5. Run make reference, which writes docs/automatic.md.
+
+// Job names background work in logs, metrics, health checks, profiles and --disable-actions. The names are released.
+type Job string
+
+// The actions.
+const (
+	SlowLeader     Job = "slow_leader"
+	FullLeader     Job = "full_leader"
+	DamagedLeader  Job = "damaged_leader"
+	StoppingLeader Job = "stopping_leader"
+	StuckDuties    Job = "stuck_duties"
+	PromoteLearner Job = "promote_learner"
+	ReplaceMember  Job = "replace_member"
+	NewAddress     Job = "new_address"
+	DeletedNode    Job = "deleted_node"
+	Rejoin         Job = "rejoin"
+	DeadSessions   Job = "dead_sessions"
+)
+
+// The other jobs that an operator can notice.
+const (
+	AutoCompaction   Job = "auto_compaction"
+	Backfill         Job = "backfill"
+	Backup           Job = "backup"
+	Certificates     Job = "certificates"
+	CompactEarly     Job = "compact_early"
+	ContinuousBackup Job = "continuous_backup"
+	BackupKeeper     Job = "backup_keeper"
+	CorruptCheck     Job = "corrupt_check"
+	DiskSpace        Job = "disk_space"
+	FileCheck        Job = "file_check"
+	Heartbeat        Job = "heartbeat"
+	History          Job = "history"
+	HostChoice       Job = "host_choice"
+	KineWatch        Job = "kine_watch"
+	LeaseClaim       Job = "lease_claim"
+	LeaseExpiry      Job = "lease_expiry"
+	Lineage          Job = "lineage"
+	Purge            Job = "purge"
+	QuotaAlarm       Job = "quota_alarm"
+	Relay            Job = "relay"
+	Reopen           Job = "reopen"
+	Rivals           Job = "rivals"
+	StartupRestore   Job = "startup_restore"
+	Witness          Job = "witness"
+)
+
+// The jobs of the data path, and those that only observe.
+const (
+	BackupWatch    Job = "backup_watch"
+	CacheExpiry    Job = "cache_expiry"
+	Checkpoint     Job = "checkpoint"
+	Compaction     Job = "compaction"
+	Connections    Job = "connections"
+	Follow         Job = "follow"
+	HistoryCleanup Job = "history_cleanup"
+	LeaderWatch    Job = "leader_watch"
+	LeaseDeadlines Job = "lease_deadlines"
+	Memory         Job = "memory"
+	PeerLinks      Job = "peer_links"
+	Poll           Job = "poll"
+	Prefetch       Job = "prefetch"
+	Progress       Job = "progress"
+	Raft           Job = "raft"
+	Readiness      Job = "readiness"
+	SelfCheck      Job = "self_check"
+	Serve          Job = "serve"
+	SharedFacts    Job = "shared_facts"
+	Size           Job = "size"
+	Supervise      Job = "supervise"
+	Vacuum         Job = "vacuum"
+	Watches        Job = "watches"
+	Write          Job = "write"
+	WriteBehind    Job = "write_behind"
+)
+
+// Row describes a job. Its texts are Markdown.
+type Row struct {
+	Job     Job
+	Trigger string
+	Changes string // empty if the job only observes
+
+	Action  bool   // --disable-actions turns it off
+	Without string // of an action: what happens while it is off
+	Switch  string // of another job: the setting that controls it, if there is one
+
+	Page      string // in docs; empty unless an operator can notice the job
+	Twin      string // "directory TestName": the job meets something harmless that looks like its trigger
+	Monitored bool   // it reports its failures to the Monitor
+}
+
+// Table has a row for each job.
+var Table = slices.Concat(actions, noticeable, unnoticed)
+
+var actions = []Row{{
+	Job: SlowLeader, Action: true, Page: "guarantees.md",
+	Trigger: "The leader's disk, network or CPU holds up writes, and a follower would commit much faster.",
+	Changes: "That follower becomes the leader.",
+	Without: "A leader keeps its role while it sends heartbeats, even if its disk hangs.",
+}, {
+	Job: FullLeader, Action: true, Page: "limits.md",
+	Trigger: "The leader's disk is full, and a majority of the nodes has free space.",
+	Changes: "A node with free space becomes the leader.",
+	Without: "Writes are refused with the alarm NOSPACE until you free space or move the leader.",
+}, {
+	Job: DamagedLeader, Action: true, Page: "cluster-recovery.md",
+	Trigger: "A checksum shows that the leader's own data is damaged.",
+	Changes: "Another node becomes the leader.",
+	Without: "The damaged node keeps leading, and cannot give a new node its data.",
+}, {
+	Job: StoppingLeader, Action: true, Page: "cluster.md",
+	Trigger: "The leader is asked to stop.",
+	Changes: "Another node becomes the leader first.",
+	Without: "The other nodes hold an election once the leader has stopped.",
+}, {
+	Job: StuckDuties, Action: true, Page: "guarantees.md",
+	Trigger: "Lease expiry or backups keep failing on the server that runs them, and another server passes a test of that work.",
+	Changes: "That server becomes the leader, or on a shared database the lessor.",
+	Without: "The work keeps failing, which `keelson status` reports.",
+}, {
+	Job: PromoteLearner, Action: true, Page: "cluster.md",
+	Trigger: "This node has joined with `--join`, and has caught up.",
+	Changes: "It gets its vote.",
+	Without: "The node waits for `keelson member promote`.",
+}, {
+	Job: ReplaceMember, Action: true, Page: "join.md",
+	Trigger: "A node without data joins from the address of a member.",
+	Changes: "That member is removed, and the node takes its place.",
+	Without: "The node waits until you remove the member.",
+}, {
+	Job: NewAddress, Action: true, Page: "join.md",
+	Trigger: "A member is not found at its address, and answers at another one.",
+	Changes: "The member list gets the new address.",
+	Without: "The nodes use the new address, but have to find it again after each restart.",
+}, {
+	Job: DeletedNode, Action: true, Page: "join.md",
+	Trigger: "The Kubernetes Node of a member is deleted.",
+	Changes: "The member is removed.",
+	Without: "The member stays until you run `keelson member remove`.",
+}, {
+	Job: Rejoin, Action: true, Page: "join.md",
+	Trigger: "This node starts, and learns that it was removed because its Node was deleted.",
+	Changes: "It sets its data aside, and joins again.",
+	Without: "The node stays out until you run `keelson join --rejoin`.",
+}, {
+	Job: DeadSessions, Action: true, Page: "postgres.md", Monitored: true,
+	Trigger: "A database session of keelson holds a lock, and its client has stopped responding.",
+	Changes: "The session is ended, and its transaction is rolled back.",
+	Without: "Writes wait until a timeout of the database, or an administrator, ends the session.",
+}}
+
+var noticeable = []Row{{
+	Job: StartupRestore, Switch: "`--restore-if-empty`", Page: "restore-at-startup.md",
+	Trigger: "The server starts without data.",
+	Changes: "It restores the newest backup.",
+}, {
+	Job: Lineage, Page: "backup.md",
+	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine.",
+	Changes: "The revision is raised, so that clients list again.",
+}, {
+	Job: Backup, Switch: "`--snapshot-schedule`", Page: "backup.md", Monitored: true,
+	Trigger: "A snapshot is due.",
+	Changes: "It is written, and snapshots beyond the retention are deleted.",
+}, {
+	Job: ContinuousBackup, Switch: "`--continuous-backup`", Page: "continuous-backup.md",
+	Trigger: "There are new writes.",
+	Changes: "They are uploaded. A server that continues the same data takes the backup over.",
+}, {
+	Job: BackupKeeper, Switch: "`--continuous-backup`", Page: "continuous-backup.md",
+	Trigger: "Every 15 minutes.",
+	Changes: "A full copy is made and tested when it is due, and parts beyond the retention are deleted.",
+}, {
+	Job: AutoCompaction, Switch: "`--auto-compaction-retention`", Page: "settings.md", Monitored: true,
+	Trigger: "Old versions exceed the retention.",
+	Changes: "They are compacted.",
+}, {
+	Job: CompactEarly, Switch: "`--compact-early`", Page: "limits.md",
+	Trigger: "Old versions are about to fill the quota or the disk.",
+	Changes: "They are compacted.",
+}, {
+	Job: History, Switch: "`--history-retention`", Page: "history.md", Monitored: true,
+	Trigger: "The history exceeds its age or size.",
+	Changes: "Its noise and its oldest versions are deleted.",
+}, {
+	Job: Backfill, Switch: "`--history-retention`", Page: "history.md",
+	Trigger: "Another node has a part of the history that this node lacks.",
+	Changes: "That part is copied.",
+}, {
+	Job: Purge, Page: "purge.md",
+	Trigger: "A recorded purge has not been applied to this server's files, as after a restore.",
+	Changes: "The purged versions are erased, which compacts the data.",
+}, {
+	Job: LeaseExpiry, Page: "guarantees.md", Monitored: true,
+	Trigger: "A lease was not renewed in time.",
+	Changes: "Its keys are deleted, as in etcd.",
+}, {
+	Job: LeaseClaim, Page: "guarantees.md", Monitored: true,
+	Trigger: "A shared database has no lessor, or its claim has expired.",
+	Changes: "This server becomes the lessor. Like a leader's election, this cannot be turned off.",
+}, {
+	Job: DiskSpace, Page: "limits.md",
+	Trigger: "The disk fills up.",
+	Changes: "Writes are refused until there is space, and reserve files are released for deletes.",
+}, {
+	Job: QuotaAlarm, Page: "limits.md",
+	Trigger: "The data is below the quota again.",
+	Changes: "The alarm NOSPACE is disarmed.",
+}, {
+	Job: CorruptCheck, Switch: "`--corrupt-check-time`", Page: "cluster-recovery.md", Monitored: true,
+	Trigger: "A node's data is damaged or differs from the others'. It is compared on a schedule, and after a damaged snapshot.",
+	Changes: "The alarm CORRUPT stops all writes.",
+}, {
+	Job: Witness, Switch: "`--witness`", Page: "two-nodes.md",
+	Trigger: "The setting changes, or one of two nodes stops answering.",
+	Changes: "The witness gets or loses its vote, or lets the other node run alone.",
+}, {
+	Job: Relay, Page: "guarantees.md",
+	Trigger: "This node applies no writes, although the cluster commits them.",
+	Changes: "The leader answers this node's clients.",
+}, {
+	Job: Rivals, Page: "cluster-recovery.md",
+	Trigger: "A node that started a cluster alone finds the cluster that it belongs to.",
+	Changes: "The node stops, and keeps its data.",
+}, {
+	Job: HostChoice, Page: "postgres.md",
+	Trigger: "Another host of the database's URL is writable and has newer data.",
+	Changes: "The server connects to that host.",
+}, {
+	Job: Reopen, Page: "postgres.md",
+	Trigger: "A shared database has lost writes, a node receives a snapshot, or a full disk has space again.",
+	Changes: "The data is loaded again, and clients restart their watches.",
+}, {
+	Job: FileCheck, Page: "damage.md",
+	Trigger: "The data's files are removed or replaced.",
+	Changes: "The server stops, so that it acknowledges no write that would be lost.",
+}, {
+	Job: KineWatch, Page: "kine.md",
+	Trigger: "The data is handed back to kine.",
+	Changes: "A server that runs as kine stops.",
+}, {
+	Job: Certificates, Page: "tls.md",
+	Trigger: "The certificate files change.",
+	Changes: "New connections use them.",
+}, {
+	Job: Heartbeat, Switch: "`--heartbeat-url`", Page: "monitoring.md",
+	Trigger: "Every minute, while the server finds no problem.",
+	Changes: "The URL is called.",
+}}
+
+var unnoticed = []Row{
+	{Job: Write, Trigger: "a request", Changes: "the log", Monitored: true},
+	{Job: Prefetch, Trigger: "a queued write", Changes: "the value cache"},
+	{Job: CacheExpiry, Trigger: "45 s", Changes: "the value cache", Switch: "`--cache-bytes`"},
+	{Job: Compaction, Trigger: "a compaction", Changes: "deletes compacted records", Monitored: true},
+	{Job: HistoryCleanup, Trigger: "1 min", Changes: "the history's files", Monitored: true},
+	{Job: Watches, Trigger: "a watcher that is behind; 45 s", Changes: "memory"},
+	{Job: WriteBehind, Trigger: "a batch; 10 s", Changes: "SQLite and the journal"},
+	{Job: Checkpoint, Trigger: "a long write-ahead log; 15 s", Changes: "SQLite's files"},
+	{Job: Vacuum, Trigger: "free pages", Changes: "SQLite's files"},
+	{Job: Raft, Trigger: "a tick; a message", Changes: "the Raft log; elects a leader"},
+	{Job: PeerLinks, Trigger: "a message; 1 s", Changes: "connections to other nodes"},
+	{Job: LeaderWatch, Trigger: "a change of leader", Changes: "ends streams that need a leader"},
+	{Job: Readiness, Trigger: "the start", Changes: "this member's name and client URLs"},
+	{Job: LeaseDeadlines, Trigger: "a renewal; 2 s", Changes: "the deadlines that other servers know", Monitored: true},
+	{Job: Follow, Trigger: "another instance's write", Monitored: true},
+	{Job: Poll, Trigger: "5 ms to 4 s", Monitored: true},
+	{Job: Progress, Trigger: "2 s", Changes: "this instance's read position", Monitored: true},
+	{Job: Size, Trigger: "a stale size", Monitored: true},
+	{Job: Connections, Trigger: "1 s", Changes: "connections to the database"},
+	{Job: SharedFacts, Trigger: "2 s to 5 min", Changes: "the status table; the record of backup and history settings"},
+	{Job: BackupWatch, Trigger: "1 s to 15 min"},
+	{Job: SelfCheck, Trigger: "30 s"},
+	{Job: Memory, Trigger: "1 s", Changes: "the garbage collector's target", Switch: "`GOGC`"},
+	{Job: Serve, Trigger: "a connection"},
+	{Job: Supervise, Trigger: "a failure; a signal", Changes: "ends the generation, or stops the server"},
+}
+
+// jobsWith returns the jobs whose rows match.
+func jobsWith(match func(Row) bool) (found []Job) {
+	for _, row := range Table {
+		if match(row) {
+			found = append(found, row.Job)
+		}
+	}
+	slices.Sort(found)
+	return found
+}
+
+var (
+	monitored  = jobsWith(func(r Row) bool { return r.Monitored })
+	switchable = jobsWith(func(r Row) bool { return r.Action })
+)
