@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -29,6 +30,9 @@ type Progress struct {
 	Takeover  *Takeover `json:"takeover,omitempty"`   // by which it became the leader
 
 	SnapshotAfter string `json:"snapshot_after,omitempty"` // ID of the member for which its scheduled snapshot waits
+
+	Actions         []jobs.Taken `json:"actions,omitempty"` // the latest of each since its start, the newest first
+	DisabledActions []jobs.Job   `json:"disabled_actions,omitempty"`
 
 	Handover *duty.Handover `json:"handover,omitempty"` // the last one by this server
 	Unable   []duty.Kind    `json:"unable,omitempty"`   // the duties that it could not take over
@@ -94,6 +98,9 @@ func (r *Report) judgeProgress(n *Node) {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s makes its scheduled snapshot after %s, because nodes take turns.",
 			n.Label(), r.Node(id).Label()))
 	}
+	if off := n.Progress.DisabledActions; len(off) > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("These automatic actions are turned off on %s: %s.", n.Label(), jobs.Join(off)))
+	}
 	if n.Progress.Relays {
 		r.Notes = append(r.Notes, n.Label()+" relays its clients' requests to the leader until it has caught up.")
 	}
@@ -105,6 +112,19 @@ func (r *Report) judgeProgress(n *Node) {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s took over as the leader %s ago. %s was holding up writes, because of %s.",
 			n.Label(), units.Span(seconds(t.AgoSeconds)), r.Node(t.From).Label(), t.Cause))
 	}
+}
+
+// lastAction describes the newest action of any server, if there is one.
+func (r *Report) lastAction() (lines []Line) {
+	var newest time.Time
+	for _, n := range r.Nodes {
+		if taken := n.Progress.Actions; len(taken) > 0 && taken[0].At.After(newest) {
+			newest = taken[0].At
+			text := fmt.Sprintf("%s on %s, %s ago: %s", taken[0].Action, n.Label(), units.Span(r.Time.Sub(newest).Abs()), taken[0].Evidence)
+			lines = []Line{{"Last action", text}}
+		}
+	}
+	return lines
 }
 
 // judgeSlowLinks names the node that all slow links have in common, or else each link.

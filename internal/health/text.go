@@ -32,6 +32,7 @@ func (r *Report) Summary() []Line {
 		}
 		lines = append(lines, Line{"Continuous backup", text})
 	}
+	lines = append(lines, r.lastAction()...)
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Role == Lessor }); i >= 0 {
 		lines = append(lines, Line{"Lessor", r.Nodes[i].Label() + " expires leases and makes the backups"})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -106,11 +107,16 @@ func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
 	if len(former) == 0 {
 		return n.checkDeadVoters(ctx)
 	}
+	if !n.cfg.Actions.Allowed(jobs.ReplaceMember) {
+		return fmt.Errorf("member %x has this address, and --disable-actions has replace_member: run keelson member remove %[1]x on a member",
+			former[0].ID)
+	}
 	for _, m := range former {
 		if err := n.removeMember(ctx, m.ID); err != nil {
 			return fmt.Errorf("removing the former member %x: %w", m.ID, err)
 		}
-		n.log.WithField("peer-urls", m.PeerURLs).Warnf("member %x has come back without its data: replacing it", m.ID)
+		evidence := fmt.Sprintf("member %x has come back without its data: replacing it", m.ID)
+		n.cfg.Actions.Took(jobs.ReplaceMember, n.log.WithField("peer-urls", m.PeerURLs), evidence)
 	}
 	return nil
 }

@@ -81,7 +81,9 @@ func (c *comparer) compare(ctx context.Context) error {
 	own, err := c.ownHash(ctx, st, revision)
 	limit := patience(time.Since(start))
 	if errors.Is(err, errDamaged) {
-		return errors.Join(c.alarm(ctx, st, n.id.Node, err), n.newest().HandOver(ctx))
+		alarmErr := c.alarm(ctx, st, n.id.Node, err)
+		_, err := n.handOver(ctx, jobs.DamagedLeader, n.log, "this node's data is damaged: it has handed the leadership over")
+		return errors.Join(alarmErr, err)
 	}
 	if err != nil {
 		return err

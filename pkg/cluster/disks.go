@@ -71,11 +71,16 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 		}
 	}
 	majority := voters/2 + 1
-	noRoom := room < majority && up >= majority
-	if n.noRoom.Swap(noRoom) != noRoom {
-		if noRoom {
+	tooFew := room < majority && up >= majority
+	stays := disks[n.id.Node] != raftlog.DiskHasRoom && !n.cfg.Actions.Allowed(jobs.FullLeader)
+	if noRoom := tooFew || stays; n.noRoom.Swap(noRoom) != noRoom {
+		switch {
+		case tooFew:
 			n.log.WithField("nodes", names).Warn("no majority of the nodes has free disk space: writes are refused with the alarm NOSPACE; reads, deletes and compaction continue. Free space on the full disks, or delete keys and compact: writes then resume without a restart")
-		} else {
+		case stays:
+			n.log.Warn("the leader's disk is full, and --disable-actions has full_leader: writes are refused with the alarm NOSPACE. " +
+				"Free space, or run etcdctl move-leader")
+		default:
 			n.log.Info("a majority of the nodes has free disk space again: writes resume")
 		}
 	}
@@ -85,11 +90,10 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.set.ElectionTimeout)
 	defer cancel()
-	if err := log.HandOver(ctx); err != nil {
+	const evidence = "this node's disk is full: it has transferred leadership to a node with free space, and writes continue"
+	if _, err := n.handOver(ctx, jobs.FullLeader, n.log.WithField("nodes", names), evidence); err != nil {
 		n.log.WithError(err).Warn("this node's disk is full, and handing the leadership to a node with free space failed; trying again")
-		return
 	}
-	n.log.WithField("nodes", names).Warn("this node's disk is full: it has transferred leadership to a node with free space, and writes continue")
 }
 
 // Full reports whether this node raises the alarm NOSPACE for a full disk. The leader,

@@ -3,6 +3,10 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // watchLeader keeps led up to date. An election that nobody wins does not begin the
@@ -45,17 +49,25 @@ func (n *Node) answers() (<-chan struct{}, bool) {
 
 // HandOver implements datastore.Node.
 func (n *Node) HandOver() {
-	log := n.newest()
-	if !log.Status().Leads {
-		return
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.set.ElectionTimeout)
 	defer cancel()
-	if err := log.HandOver(ctx); err != nil {
+	moved, err := n.handOver(ctx, jobs.StoppingLeader, n.log, "this node is stopping: it has handed the leadership over")
+	if err != nil {
 		n.log.WithError(err).Warn("handing over the leadership failed: the other nodes elect a leader after the election timeout")
-		return
-	}
-	if !log.Status().Leads {
+	} else if moved {
 		n.deadlines.AwaitSuccessor(ctx)
 	}
+}
+
+// handOver gives the leadership to another voter, if this node has it and the action is allowed.
+func (n *Node) handOver(ctx context.Context, action jobs.Job, logger *logrus.Entry, evidence string) (moved bool, _ error) {
+	log := n.newest()
+	if !log.Status().Leads || !n.cfg.Actions.Allowed(action) {
+		return false, nil
+	}
+	if err := log.HandOver(ctx); err != nil || log.Status().Leads { // the only voter keeps it
+		return false, err
+	}
+	n.cfg.Actions.Took(action, logger, evidence)
+	return true, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -114,7 +115,7 @@ func (r *relocator) search(ctx context.Context, mayAnnounce bool) detours {
 		found[own.ID] = n.self.PeerURLs
 	}
 	r.useDetours(found)
-	if log := n.newest(); log.Status().Leads {
+	if log := n.newest(); log.Status().Leads && n.cfg.Actions.Allowed(jobs.NewAddress) {
 		updating, cancel := context.WithTimeout(ctx, joinTimeout)
 		defer cancel()
 		for _, m := range seen.updates(own, found, n.urlOf) {
@@ -122,6 +123,9 @@ func (r *relocator) search(ctx context.Context, mayAnnounce bool) detours {
 				n.log.WithError(err).Warn("cannot record a member's new address; trying again")
 				break
 			}
+			evidence := fmt.Sprintf("member %x answers at %s, and not at its listed address: the member list now has the new one",
+				m.ID, strings.Join(m.PeerURLs, ","))
+			n.cfg.Actions.Took(jobs.NewAddress, n.log, evidence)
 		}
 	}
 	return found

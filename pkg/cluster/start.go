@@ -78,7 +78,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n.comparer = comparer{node: n, suspect: make(chan struct{}, 1)}
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
-		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log,
+		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log, Actions: n.cfg.Actions,
 	})
 	return n, nil
 }
@@ -149,6 +149,7 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		SnapshotCount:     n.set.SnapshotCount,
 		Space:             n.space,
 		Logger:            n.log,
+		Actions:           n.cfg.Actions,
 		OnSync:            n.synced,
 		OnDatabaseWrite:   func(took time.Duration) { n.diskTimes.write.Observe(took.Seconds()) },
 		OpenWitness:       witnessbucket.Opener(n.set.s3),

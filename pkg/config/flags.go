@@ -49,6 +49,8 @@ func (c *Config) storageFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.DataDir, "data-dir", "", "data `directory`, used by one server at a time (default ./<name>.keelson)")
 	f.BoolVar(&s.ImportEtcd, "import-etcd", false, "if the data directory holds etcd data, import the data and move etcd's files aside")
 	f.StringVar(&s.Datastore, "datastore", s.Datastore, "`URL` of the datastore, one of: "+drivers.Usage())
+	listVar(f, &s.DisableActions, "disable-actions", "`names` of automatic actions that this server must not take, or all; "+
+		"docs/automatic.md lists the actions, which move a role, change the members or end a database session")
 }
 
 func (c *Config) clientFlags(f *pflag.FlagSet) {

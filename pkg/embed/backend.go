@@ -88,6 +88,7 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		set: set, log: set.Logger, memberID: deriveID("member", set.Name), jobs: jobs.NewMonitor(set.Logger),
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
+	b.judge.Actions = set.actions
 	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
 	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
 	var err error

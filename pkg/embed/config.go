@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health/ping"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -190,6 +191,9 @@ type Config struct {
 
 	// HeartbeatURL, if set, is called every minute while the server finds no problem (--heartbeat-url). It is a secret.
 	HeartbeatURL string
+
+	// DisableActions names the automatic actions that this server must not take (--disable-actions). See docs/automatic.md.
+	DisableActions []string
 }
 
 // TLS is how https and unixs URLs are secured.
@@ -216,6 +220,7 @@ type settings struct {
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
 	policy         compactor.Policy
 	pinger         *ping.Pinger // nil without HeartbeatURL
+	actions        *jobs.Actions
 	backups        *service.Service
 	protection     *protection.Monitor
 	memory         memlimit.Parts
@@ -297,8 +302,8 @@ func (c Config) resolve() (*settings, error) {
 		s.pinger = ping.New(s.HeartbeatURL)
 	}
 	for _, step := range []func() error{
-		s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins, s.resolveLimits,
-		s.validateData, s.resolveBackup, s.Tracing.validate,
+		s.resolveActions, s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins,
+		s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate,
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -320,6 +325,13 @@ func (c Config) Data() (dir, databaseURL string, err error) {
 		return dir, "", nil
 	}
 	return "", s.Datastore, nil
+}
+
+func (s *settings) resolveActions() (err error) {
+	if s.actions, err = jobs.NewActions(s.DisableActions); err != nil {
+		return fmt.Errorf("--disable-actions: %w", err)
+	}
+	return nil
 }
 
 func (s *settings) resolveData() (err error) {
@@ -345,6 +357,7 @@ func (s *settings) resolveData() (err error) {
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
 	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
+	s.data.Actions = s.actions
 	s.data.S3 = service.S3Options(&s.Backup)
 	switch s.data.LazySync = s.LazySync; {
 	case s.LazySync < 0:

@@ -71,6 +71,7 @@ func newFactsRegistry(b *backend) *prometheus.Registry {
 		Help: "Damaged values that reads have found since the server started, and that are not yet compacted.",
 	}, func() float64 { return float64(b.newest().store.DamagedValues()) }))
 	registry.MustRegister(b.jobs.Collectors()...)
+	registry.MustRegister(b.set.actions.Collector())
 	registry.MustRegister(b.data.Metrics()...)
 	return registry
 }

@@ -24,6 +24,7 @@ func (b *backend) progress() (p health.Progress) {
 	} else if b.set.place.Directory() != "" {
 		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"
 	}
+	p.Actions, p.DisabledActions = b.set.actions.Latest(), b.set.actions.Disabled()
 	p.Handover, p.Unable = b.judge.LastHandover(), b.judge.Unable()
 	p.PendingSeconds = max(p.PendingSeconds, b.newest().store.Pending().Seconds())
 	if p.Blocked == "" && p.PendingSeconds >= server.DefaultRequestTimeout.Seconds() {

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
@@ -33,26 +35,30 @@ func (n *node) watchProgress() {
 	}
 	n.vitals.view.Store(new(n.monitor.View()))
 	n.challenge()
-	if s.LeadTransferee != raft.None || !n.monitor.View().Resigns() {
+	if s.LeadTransferee != raft.None || !n.monitor.View().Resigns() || !n.actions.Allowed(jobs.SlowLeader) {
 		return
 	}
 	if to, _ := n.successor(nil); to != 0 { // otherwise nobody answers
 		n.raw.TransferLeader(to)
-		n.logger.WithField("to", formatID(to)).Warn("a write to this node's disk hangs: handing the leadership over")
+		n.actions.Took(jobs.SlowLeader, n.logger.WithField("to", formatID(to)), "a write to this node's disk hangs: handing the leadership over")
 	}
 }
 
 // challenge campaigns against the leader if the monitor says so. It belongs to the loop.
 func (n *node) challenge() {
+	if !n.actions.Allowed(jobs.SlowLeader) {
+		return
+	}
 	s, verdict := n.raw.BasicStatus(), n.monitor.Challenge(n.now())
 	if verdict.Cause == "" || s.Lead != n.monitor.View().Leader || liveness.Confirms(n.view(), n.voters) {
 		return
 	}
-	n.logger.WithFields(logrus.Fields{
+	log := n.logger.WithFields(logrus.Fields{
 		"leader":   formatID(s.Lead),
 		"takes":    min(verdict.Wait, time.Hour).Round(time.Millisecond).String(),
 		"expected": verdict.Offer.Round(time.Millisecond).String(),
-	}).Warnf("the leader holds up writes, because of %s: this node takes over", verdict.Cause)
+	})
+	n.actions.Took(jobs.SlowLeader, log, fmt.Sprintf("the leader holds up writes, because of %s: this node takes over", verdict.Cause))
 	n.vitals.takeover.Store(&fitness.Takeover{From: s.Lead, Term: s.GetTerm() + 1, Cause: verdict.Cause, At: n.now()})
 	if link := n.witness.link.Load(); link != nil {
 		link.proxy.Gone(s.Lead)
@@ -75,7 +81,7 @@ func (n *node) followChallenge(m *raftpb.Message) {
 // holdBack drops the pre-vote requests of a node that should not win. It belongs to the loop.
 func (n *node) holdBack(messages []*raftpb.Message) []*raftpb.Message {
 	return slices.DeleteFunc(messages, func(m *raftpb.Message) bool {
-		return m.GetType() == raftpb.MsgPreVote && n.monitor.HoldsBack(n.now())
+		return m.GetType() == raftpb.MsgPreVote && n.actions.Allowed(jobs.SlowLeader) && n.monitor.HoldsBack(n.now())
 	})
 }
 

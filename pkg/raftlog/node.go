@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/latency"
 	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
@@ -41,6 +42,7 @@ const (
 // followers take place at the same time.
 type node struct {
 	logger    *logrus.Entry
+	actions   *jobs.Actions
 	disk      *disk
 	transport Transport
 	tick      time.Duration // between two heartbeats
@@ -106,6 +108,7 @@ func newNode(d *disk, opt Options) (*node, error) {
 		appended:  map[uint64]appendStart{},
 		changes:   newProgress(0),
 		logger:    opt.Logger,
+		actions:   opt.Actions,
 		witness:   witnessing{cluster: opt.Cluster, open: opt.OpenWitness, requests: newMailbox[witnessRequest](), synced: d.lastSynced},
 	}
 	n.raw, err = raft.NewRawNode(&raft.Config{

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
@@ -94,6 +95,9 @@ type Options struct {
 
 	// Logger is logrus's standard logger unless set.
 	Logger *logrus.Entry
+
+	// Actions can forbid, and records, the replacement of a slow leader. If it is nil, that is allowed.
+	Actions *jobs.Actions
 
 	// OnSync and OnDatabaseWrite, if not nil, receive the duration of each sync of entries to the
 	// Raft log, and of each transaction in the database. They must not block.

@@ -133,7 +133,7 @@ var actions = []Row{{
 	Job: PromoteLearner, Action: true, Page: "cluster.md",
 	Trigger: "This node has joined with `--join`, and has caught up.",
 	Changes: "It gets its vote.",
-	Without: "The node waits for `keelson member promote`.",
+	Without: "The node waits for `etcdctl member promote`.",
 }, {
 	Job: ReplaceMember, Action: true, Page: "join.md",
 	Trigger: "A node without data joins from the address of a member.",

@@ -27,7 +27,7 @@ type View struct {
 
 // SharedSettings are those that a new node takes over from a member. None of them is a secret.
 var SharedSettings = []string{
-	"witness", "heartbeat-interval", "election-timeout", "corrupt-check-time", "listen-metrics-urls",
+	"witness", "heartbeat-interval", "election-timeout", "corrupt-check-time", "listen-metrics-urls", "disable-actions",
 	"quota-backend-bytes", "quota-user-bytes", "max-request-bytes", "max-txn-ops", "compact-early",
 	"max-concurrent-streams", "grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout",
 	"metrics", "watch-progress-notify-interval", "warning-unary-request-duration",

@@ -76,6 +76,8 @@ type Instance interface {
 
 // Judge remembers how a server has done. The zero value is ready. Calls of Run must not overlap.
 type Judge struct {
+	Actions *jobs.Actions
+
 	troubles map[Kind]trouble
 	barred   map[Kind]time.Time // until when
 	resigned time.Time
@@ -112,13 +114,13 @@ func (j *Judge) Run(ctx context.Context, role Role, duties map[Kind]Duty, log *l
 		}
 		j.unable.Store(nil) // the duties now report their own failures
 		bars := j.observe(ctx, role, duties).decide()
-		if bars == nil {
+		if bars == nil || !j.Actions.Allowed(jobs.StuckDuties) {
 			continue
 		}
 		stuck := slices.Sorted(maps.Keys(bars))
 		j.last.Store(&Handover{stuck, time.Now().UTC()})
-		log.WithField("tasks", stuck).
-			Warn("this server makes no progress with tasks that another one can do, so it hands over lease expiry and backups")
+		j.Actions.Took(jobs.StuckDuties, log.WithField("tasks", stuck),
+			"this server makes no progress with tasks that another one can do, so it hands over lease expiry and backups")
 		j.resigned, j.barred = time.Now(), make(map[Kind]time.Time)
 		for kind, bar := range bars {
 			j.doubts[kind] = 1

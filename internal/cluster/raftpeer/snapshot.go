@@ -78,7 +78,10 @@ func (ps *Peers) sendSnapshot(p *peer) {
 		if ps.opt.OnDamage != nil {
 			ps.opt.OnDamage()
 		}
-		p.pauseAfterDamage(node, logger.WithError(err))
+		logger = logger.WithError(err)
+		p.pauseAfterDamage(logger)
+		ps.leaveDamaged(p.ctx, node, logger)
+		node.ReportSnapshot(p.id, false)
 		return
 	}
 	node.ReportSnapshot(p.id, err == nil)
@@ -104,7 +107,7 @@ type damagePause struct {
 
 // pauseAfterDamage lets another node send the next snapshot. The pause outlasts the term, so
 // two damaged nodes do not take turns without a break.
-func (p *peer) pauseAfterDamage(node Snapshots, logger *logrus.Entry) {
+func (p *peer) pauseAfterDamage(logger *logrus.Entry) {
 	pause := firstDamagePause
 	if last := p.damaged.Load(); last != nil {
 		pause = jobs.Backoff{First: firstDamagePause, Last: maxDamagePause}.After(last.length)
@@ -112,12 +115,20 @@ func (p *peer) pauseAfterDamage(node Snapshots, logger *logrus.Entry) {
 	p.damaged.Store(&damagePause{time.Now(), pause})
 	logger.Errorf("the snapshot for the node is damaged, so this node's database probably is%s. "+
 		"Another voter takes over if possible; this node sends no snapshot there for %v", runbook.DamagedSnapshot, pause)
-	ctx, cancel := context.WithTimeout(p.ctx, firstDamagePause)
+}
+
+// leaveDamaged hands the leadership over after a damaged snapshot.
+func (ps *Peers) leaveDamaged(ctx context.Context, node Node, logger *logrus.Entry) {
+	if !ps.opt.Actions.Allowed(jobs.DamagedLeader) || node.Leader() != ps.opt.ID {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstDamagePause)
 	defer cancel()
 	if err := node.HandOver(ctx); err != nil {
 		logger.WithError(err).Warn("no other node has taken over the leadership")
+	} else if node.Leader() != ps.opt.ID {
+		ps.opt.Actions.Took(jobs.DamagedLeader, logger, "a snapshot of this node's data was damaged: it has handed the leadership over")
 	}
-	node.ReportSnapshot(p.id, false)
 }
 
 func (p *peer) writeSnapshot(ctx context.Context, node Snapshots, timeout time.Duration) (err error) {

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -71,6 +72,9 @@ type Options struct {
 
 	// HeartbeatInterval is Raft's heartbeat interval.
 	HeartbeatInterval time.Duration
+
+	// Actions can forbid, and records, the handover after a damaged snapshot. If it is nil, that is allowed.
+	Actions *jobs.Actions
 
 	Logger *logrus.Entry
 }

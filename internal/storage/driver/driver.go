@@ -18,6 +18,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -67,6 +68,7 @@ type Config struct {
 	Name    string // of the server
 	Cluster ClusterConfig
 	Logger  *logrus.Entry
+	Actions *jobs.Actions // nil allows all
 
 	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
 	ReusePort              bool // of the peer URLs; see listen.SocketOptions

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -24,6 +25,7 @@ type Config struct {
 
 	Database string // names the database in errors; contains no secret
 	Logger   *logrus.Entry
+	Actions  *jobs.Actions
 	Timeout  time.Duration // of a call, including retries; if 0, DefaultTimeout and a patience.Grace
 
 	Conns      int // size of the pool; at least MinConns

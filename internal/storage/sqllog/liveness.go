@@ -99,7 +99,7 @@ func (l *Log) endDeadSessions(ctx context.Context, interval time.Duration) {
 		l.swept = time.Now()
 	}
 	l.mu.Unlock()
-	if !due || l.Check() != nil {
+	if !due || l.Check() != nil || !l.Actions.Allowed(jobs.DeadSessions) {
 		return
 	}
 	bounded, cancel := context.WithTimeout(ctx, l.Timeout)
@@ -113,7 +113,8 @@ func (l *Log) endDeadSessions(ctx context.Context, interval time.Duration) {
 	})
 	ended, err := l.Pool.EndDeadSessions(bounded)
 	if len(ended) > 0 {
-		l.Logger.WithField("pids", ended).Warn("ended database sessions that held locks although their clients had stopped responding")
+		l.Actions.Took(jobs.DeadSessions, l.Logger.WithField("pids", ended),
+			"ended database sessions that held locks although their clients had stopped responding")
 	}
 	l.sweepErr.Store(&err)
 }

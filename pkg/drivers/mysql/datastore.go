@@ -57,7 +57,9 @@ func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared
 // Open implements driver.Location.
 func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
 	return &sharedlog.Store[*Log]{
-		First: func(ctx context.Context) (*Log, error) { return Open(ctx, Options{URL: string(p), Logger: cfg.Logger}) },
+		First: func(ctx context.Context) (*Log, error) {
+			return Open(ctx, Options{URL: string(p), Logger: cfg.Logger, Actions: cfg.Actions})
+		},
 		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
 			return l.core.ClusterID(ctx, initial)
 		},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -30,6 +31,9 @@ type Options struct {
 
 	// Logger is logrus's standard logger if nil.
 	Logger *logrus.Entry
+
+	// Actions can forbid, and records, the ending of dead sessions. If it is nil, that is allowed.
+	Actions *jobs.Actions
 }
 
 // Log is the log in a MySQL or MariaDB database, which instances share. It implements
@@ -107,7 +111,8 @@ func newLog(set *settings, opt Options) *Log {
 			NewLessor: "INSERT INTO `" + set.database + "`.keelson_lessor VALUES (1, '', UTC_TIMESTAMP(6), 0)",
 			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},
-		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
+		Logger: logger, Actions: opt.Actions,
+		Database: set.String(), Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
 		ErrExists: datalog.ErrExists, ErrInUse: datalog.ErrInUse,
 	})

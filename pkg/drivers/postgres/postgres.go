@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -34,6 +35,9 @@ type Options struct {
 
 	// Logger is logrus's standard logger if nil.
 	Logger *logrus.Entry
+
+	// Actions can forbid, and records, the ending of dead sessions. If it is nil, that is allowed.
+	Actions *jobs.Actions
 }
 
 // Log is the log in a schema of a PostgreSQL database, which instances share. It implements
@@ -132,8 +136,9 @@ func newLog(set *settings, opt Options) *Log {
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
-		Gap:      new(patience.Gap),
-		Database: set.String(), Logger: logger, Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
+		Gap:    new(patience.Gap),
+		Logger: logger, Actions: opt.Actions,
+		Database: set.String(), Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
 		ErrExists: ErrExists, ErrInUse: ErrInUse,
