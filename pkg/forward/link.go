@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
@@ -83,7 +84,7 @@ func (ls *links) get(n *Node, leader Leader) *link {
 	l := newLink(n, leader)
 	ls.open[at] = l
 	ls.running.Go(func() {
-		l.run(ls.ctx)
+		jobs.Do(jobs.PeerLinks, func() { l.run(ls.ctx) })
 		ls.mu.Lock()
 		defer ls.mu.Unlock()
 		if ls.open[at] == l {

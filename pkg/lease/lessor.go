@@ -390,7 +390,7 @@ func (l *Lessor) Run(ctx context.Context) error {
 	defer l.demote()
 	var passing sync.WaitGroup
 	defer passing.Wait()
-	passing.Go(func() { term.Run(ctx) })
+	passing.Go(func() { jobs.Do(jobs.LeaseDeadlines, func() { term.Run(ctx) }) })
 	for ctx.Err() == nil {
 		expired, wait := l.takeExpired()
 		if len(expired) > 0 {

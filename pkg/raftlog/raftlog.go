@@ -314,21 +314,28 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	}
 	run, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l.cancel = cancel
-	for _, fn := range []func(context.Context) error{l.node.run, l.behind.Run, l.node.disk.watchWAL} {
+	for job, fn := range map[jobs.Job]func(context.Context) error{
+		jobs.Raft: l.node.run, jobs.WriteBehind: l.behind.Run, jobs.FileCheck: l.node.disk.watchWAL, jobs.Supervise: l.watchDatabase,
+	} {
 		l.stopped.Go(func() {
-			if err := fn(run); err != nil {
-				l.stop(err)
-			}
+			jobs.Do(job, func() {
+				if err := fn(run); err != nil {
+					l.stop(err)
+				}
+			})
 		})
 	}
-	l.stopped.Go(func() {
-		select { // a checkpoint may fail while nobody waits
-		case <-l.local.Failed():
-			l.stop(l.local.Err())
-		case <-run.Done():
-		}
-	})
 	return head, nil
+}
+
+// watchDatabase returns the database's failure, since a checkpoint may fail while nobody waits.
+func (l *Log) watchDatabase(ctx context.Context) error {
+	select {
+	case <-l.local.Failed():
+		return l.local.Err()
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // Step takes a message that another node's Transport has sent.

@@ -25,7 +25,6 @@ import (
 	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/pack"
@@ -263,29 +262,24 @@ func (s *Store) Run(ctx context.Context, listener Listener) error {
 	// The deleter continues after ctx has ended, until the committer has stopped.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	var g errgroup.Group
-	g.Go(func() error {
+	commit := func(context.Context) error {
 		defer stop()
 		return s.commitLoop(ctx)
-	})
-	g.Go(func() error {
-		s.prefetchLoop(background)
-		return nil
-	})
-	if s.opt.CacheExpiry > 0 {
-		g.Go(func() error {
-			s.values.cache.expireEvery(background, s.opt.CacheExpiry)
-			return nil
-		})
 	}
-	g.Go(func() error {
-		err := s.deleter.run(background)
+	deleteCompacted := func(ctx context.Context) error {
+		err := s.deleter.run(ctx)
 		if err != nil {
 			s.queue.fail(err)
 		}
 		return err
-	})
-	return g.Wait()
+	}
+	expire := func(ctx context.Context) { s.values.cache.expireEvery(ctx, s.opt.CacheExpiry) }
+	return jobs.Start(background, nil,
+		jobs.Fallible(jobs.Write, commit),
+		jobs.Loop(jobs.Prefetch, s.prefetchLoop),
+		jobs.Loop(jobs.CacheExpiry, expire).If(s.opt.CacheExpiry > 0),
+		jobs.Fallible(jobs.Compaction, deleteCompacted),
+	).Wait()
 }
 
 // Notify says that another instance may have moved the log's head to position. The

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -57,9 +58,9 @@ func (j *Journaled) Load(ctx context.Context, fn func(*eventlog.Record) error) (
 // start starts run.
 func (j *Journaled) start(ctx context.Context) {
 	ctx, j.cancel = context.WithCancel(ctx)
-	j.stopped.Go(func() { j.run(ctx) })
+	j.stopped.Go(func() { jobs.Do(jobs.WriteBehind, func() { j.run(ctx) }) })
 	if j.syncer != nil {
-		j.stopped.Go(func() { j.syncLoop(ctx) })
+		j.stopped.Go(func() { jobs.Do(jobs.WriteBehind, func() { j.syncLoop(ctx) }) })
 	}
 }
 

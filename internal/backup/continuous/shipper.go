@@ -191,7 +191,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 	defer keeping.Wait()
 	defer cancel()
 	defer s.release(ctx)
-	keeping.Go(func() { (&keeper{Shipper: s}).run(ctx) })
+	keeping.Go(func() { jobs.Do(jobs.BackupKeeper, func() { (&keeper{Shipper: s}).run(ctx) }) })
 	if s.Shared {
 		keeping.Go(func() { s.watchLeader(ctx) })
 	}

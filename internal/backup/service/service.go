@@ -41,6 +41,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -157,13 +158,13 @@ func (s *Service) NextSnapshot(t time.Time) time.Time { return s.schedule.Next(t
 
 // Start begins the scheduled snapshots, and records the origin of the data.
 func (s *Service) Start(ctx context.Context) {
-	s.scheduling = startTask(ctx, func(ctx context.Context) {
+	s.scheduling = startTask(ctx, jobs.Backup, func(ctx context.Context) {
 		var watching sync.WaitGroup
 		defer watching.Wait()
 		checked := sync.OnceFunc(func() { close(s.checked) })
 		for _, in := range s.stores() {
-			watching.Go(func() { s.watchLineage(ctx, in, checked) })
-			watching.Go(func() { s.watchVersions(ctx, in) })
+			watching.Go(func() { jobs.Do(jobs.Lineage, func() { s.watchLineage(ctx, in, checked) }) })
+			watching.Go(func() { jobs.Do(jobs.BackupWatch, func() { s.watchVersions(ctx, in) }) })
 		}
 		if s.scheduler != nil {
 			_ = s.scheduler.Run(ctx) // the result is always nil

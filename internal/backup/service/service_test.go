@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -41,7 +42,7 @@ func TestNoSnapshotOfUnservedData(t *testing.T) {
 func TestStopWithBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		logger, hook := test.NewNullLogger()
-		hung := startTask(t.Context(), func(context.Context) { <-t.Context().Done() })
+		hung := startTask(t.Context(), jobs.Backup, func(context.Context) { <-t.Context().Done() })
 		s := Service{Options: Options{Log: logrus.NewEntry(logger)}, scheduling: hung, shipping: hung, flush: make(chan struct{})}
 		began := time.Now()
 		s.Cancel()

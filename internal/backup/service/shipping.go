@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -84,7 +85,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 	}
 	flush := make(chan struct{})
 	s.flush = flush
-	s.shipping = startTask(context.Background(), func(ctx context.Context) {
+	s.shipping = startTask(context.Background(), jobs.ContinuousBackup, func(ctx context.Context) {
 		var checking sync.WaitGroup
 		defer checking.Wait()
 		checking.Go(s.warnIfInsideData) // the share may hang

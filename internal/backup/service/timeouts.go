@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -36,12 +37,12 @@ type task struct {
 	done   chan struct{}
 }
 
-func startTask(ctx context.Context, run func(context.Context)) *task {
+func startTask(ctx context.Context, job jobs.Job, run func(context.Context)) *task {
 	ctx, cancel := context.WithCancel(ctx)
 	t := &task{cancel, make(chan struct{})}
 	go func() {
 		defer close(t.done)
-		run(ctx)
+		jobs.Do(job, func() { run(ctx) })
 	}()
 	return t
 }

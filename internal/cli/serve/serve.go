@@ -18,6 +18,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -82,8 +83,8 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	applyTimerSlack(log, c.TimerSlack)
 	limitMemory(log, &c.Server)
 	budgets := budgetsOf(&c.Server)
-	defer background(func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })()
-	defer background(manageHeap)()
+	defer background(jobs.Memory, func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })()
+	defer background(jobs.Memory, manageHeap)()
 	if !c.Server.EnablePprof {
 		stopHeapProfile()
 	}
@@ -91,7 +92,7 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	starting := context.AfterFunc(ctx, end)
-	stopExtending := background(func(done <-chan struct{}) { extendStartTimeout(log, done) })
+	stopExtending := background(jobs.Supervise, func(done <-chan struct{}) { extendStartTimeout(log, done) })
 	prepare(log)
 	server, err := embed.Start(life, c.Server)
 	stopExtending()
@@ -160,9 +161,9 @@ func fail(log *logrus.Entry, err error, what string) error {
 }
 
 // background runs fn in a goroutine. stop closes done and waits for fn to return.
-func background(fn func(done <-chan struct{})) (stop func()) {
+func background(job jobs.Job, fn func(done <-chan struct{})) (stop func()) {
 	done := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() { fn(done) })
+	running.Go(func() { jobs.Do(job, func() { fn(done) }) })
 	return func() { close(done); running.Wait() }
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -28,7 +29,7 @@ func handleHangups(h *hangupHandler, closed func()) (end func()) {
 	h.foreground = !signal.Ignored(syscall.SIGHUP) && inForeground()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)
-	return background(func(done <-chan struct{}) {
+	return background(jobs.Supervise, func(done <-chan struct{}) {
 		defer signal.Stop(signals)
 		for {
 			select {

@@ -83,9 +83,9 @@ func (ps *Peers) dial(id uint64, addresses []string) (*peer, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(ps.outgoing(context.Background(), id))
 	for _, q := range []*queue{&p.entries, &p.others} {
-		p.done.Go(func() { ps.pump(p, q) })
-		p.done.Go(func() { ps.ping(p, q) })
-		p.done.Go(func() { q.route.watch(p.ctx) })
+		for _, loop := range []func(){func() { ps.pump(p, q) }, func() { ps.ping(p, q) }, func() { q.route.watch(p.ctx) }} {
+			p.done.Go(func() { jobs.Do(jobs.PeerLinks, loop) })
+		}
 	}
 	return p, nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -71,7 +72,7 @@ func (l *Log) markHost(ctx context.Context) {
 
 // Background runs fn in a goroutine, which Close cancels and waits for. After Close it returns false.
 func (l *Log) Background(fn func(context.Context)) bool {
-	return l.Spawn(func() {
+	run := func() {
 		var running sync.WaitGroup
 		defer running.Wait()
 		ctx, cancel := context.WithCancel(context.Background())
@@ -84,7 +85,8 @@ func (l *Log) Background(fn func(context.Context)) bool {
 		case <-l.Done():
 		case <-ctx.Done():
 		}
-	})
+	}
+	return l.Spawn(func() { jobs.Do(jobs.HostChoice, run) })
 }
 
 // confirmLoss returns nil if no host has the data that one connection lacks.

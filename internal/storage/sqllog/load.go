@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -61,7 +62,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.mu.Unlock()
 	l.presence.report() // a long load is no absence
 	l.presence.confirm()
-	l.Spawn(func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) })
+	l.Spawn(func() { jobs.Do(jobs.Progress, func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) }) })
 	return ld.Result(), nil
 }
 

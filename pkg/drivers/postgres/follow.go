@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -47,7 +48,8 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 	if l.notifies {
 		background.Go(func() { l.listen(ctx, notify) })
 	}
-	background.Go(func() { l.core.Repeat(ctx, warmInterval, l.pool.keepWarm) })
+	keepWarm := func() { l.core.Repeat(ctx, warmInterval, l.pool.keepWarm) }
+	background.Go(func() { jobs.Do(jobs.Connections, keepWarm) })
 	var before, looked eventlog.Position
 	var unheard time.Time // when the newest batch was found that nobody had announced
 	var moved time.Time   // when the head was last found to have moved

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -170,8 +171,8 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 	}
 	l.writer.token <- struct{}{}
 	l.stopped.Add(2)
-	go l.checkpointLoop()
-	go l.vacuumLoop()
+	go jobs.Do(jobs.Checkpoint, l.checkpointLoop)
+	go jobs.Do(jobs.Vacuum, l.vacuumLoop)
 	return l, nil
 }
 
