@@ -106,8 +106,8 @@ type Node struct {
 	led   *driver.Health // there is a leader, or was a moment ago
 	relay *relay.Switch
 
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	running *jobs.Group    // nil until it serves
+	visits  sync.WaitGroup // of lookAgain
 }
 
 var _ datastore.Node = (*Node)(nil)
@@ -189,32 +189,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	plain := http.NewServeMux()
 	plain.Handle("/version", api.Handler()) // as etcd's
 	n.http = listen.NewHTTPServer(n.log, plain)
-	n.running.Go(func() { failed(listen.IgnoreClosed(n.http.Serve(n.mux.HTTP()))) })
-	n.running.Go(func() { failed(listen.IgnoreClosed(n.grpc.Serve(n.mux.GRPC()))) })
-	for _, l := range n.listeners {
-		n.running.Go(func() { failed(n.mux.Serve(l, n.certs)) })
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.cancel = cancel
-	n.running.Go(func() { n.watchLeader(ctx) })
-	n.running.Go(func() { n.watchDisks(ctx) })
-	n.running.Go(func() { n.watchLag(ctx) })
-	n.running.Go(func() { n.comparer.findDamage(ctx) })
-	n.running.Go(func() { n.keepWitness(ctx) })
-	n.running.Go(func() { failed(n.becomeReady(ctx, ready)) })
-	if n.backfill != nil {
-		n.running.Go(func() { n.backfill.Run(ctx) })
-	}
-	if n.set.automatic {
-		n.running.Go(func() { n.relocator.run(ctx) })
-		n.running.Go(func() { n.departures.run(ctx) })
-	}
-	if len(n.set.Join) > 0 {
-		n.running.Go(func() { failed(n.rivals.watch(ctx)) })
-	}
-	if n.set.CorruptCheckTime > 0 {
-		n.running.Go(func() { n.comparer.compareOften(ctx) })
-	}
+	n.running = jobs.Start(context.Background(), failed, n.tasks(ready)...)
 }
 
 // newest is the log that was opened last.
@@ -222,9 +197,7 @@ func (n *Node) newest() *raftlog.Log { return n.server.Now().Log.(*nodeLog).Log 
 
 // Close implements driver.Backend.
 func (n *Node) Close() error {
-	if n.cancel != nil {
-		n.cancel()
-	}
+	n.running.Cancel()
 	errs := []error{n.closeListeners()}
 	if n.grpc != nil {
 		n.grpc.Stop()
@@ -232,7 +205,8 @@ func (n *Node) Close() error {
 		_ = n.mux.Close()
 		n.api.Close()
 	}
-	n.running.Wait()
+	_ = n.running.Wait() // the server has heard of each failure
+	n.visits.Wait()
 	n.neighbors.close()
 	return errors.Join(append(errs, n.peers.Close())...)
 }

@@ -228,7 +228,7 @@ func (n *Node) lookAgain(done func()) {
 		return
 	}
 	g.looking, g.looked = true, time.Now()
-	n.running.Go(func() {
+	n.visits.Go(func() {
 		known := n.newest().Members()
 		n.visit(known)
 		g.mu.Lock()

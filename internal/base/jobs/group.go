@@ -33,6 +33,11 @@ func Loop(job Job, run func(context.Context)) Task {
 	}}
 }
 
+// Server returns the task of an accept loop, which its owner ends by closing the listener.
+func Server(serve func() error) Task {
+	return Task{Serve, func(context.Context) error { return serve() }}
+}
+
 // If returns t if wanted is true, and otherwise the zero Task.
 func (t Task) If(wanted bool) Task {
 	if !wanted {
