@@ -7,9 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/keelson-io/keelson/internal/backup/purger"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -36,10 +35,8 @@ type generation struct {
 
 	purger *purger.Purger
 
-	// Each context ends one step of the stop.
-	endHub, endWorkers, endStore context.CancelFunc
-
-	hubDone, workersDone, storeDone errgroup.Group
+	// Each group is one step of the stop. They are nil until run.
+	watching, working, storing *jobs.Group
 
 	stopOnce sync.Once
 	stopErr  error
@@ -153,67 +150,42 @@ func (g *generation) fail(err error) {
 	}
 }
 
-// run starts the goroutines.
-func (g *generation) run() {
-	background := g.backend.jobs.Context(context.Background())
-	storeCtx, endStore := context.WithCancel(background)
-	hubCtx, endHub := context.WithCancel(background)
-	workers, endWorkers := context.WithCancel(background)
-	g.endStore, g.endHub, g.endWorkers = endStore, endHub, endWorkers
-	g.storeDone.Go(func() error {
-		err := g.store.Run(storeCtx, store.Listener{OnApply: g.applied, WantsPrev: g.hub.WantsPrev})
+// watchData reports a failure of the data. The store notices it only at its next write, which may come late.
+func (g *generation) watchData(ctx context.Context) {
+	select {
+	case <-g.data.Failed():
+		err := g.data.Err()
 		g.fail(err)
-		return err
-	})
-	g.workersDone.Go(func() error {
-		// The store notices the failure only at its next write, which may come late.
-		select {
-		case <-g.data.Failed():
-			err := g.data.Err()
-			g.fail(err)
-			if !g.data.Reopens(err) { // else requests that wait for writes of other servers would hang
-				endStore()
-			}
-		case <-workers.Done():
+		if !g.data.Reopens(err) { // else requests that wait for writes of other servers would hang
+			g.storing.Cancel()
 		}
-		return nil
-	})
-	g.workersDone.Go(func() error {
-		g.purger.Run(workers)
-		return nil
-	})
-	g.workersDone.Go(func() error {
-		g.judgeDuties(workers)
-		return nil
-	})
-	g.hubDone.Go(func() error { return g.hub.Run(hubCtx) })
-	g.workersDone.Go(func() error { return g.data.Lead(workers, g.lessor.Run) })
-	g.workersDone.Go(func() error {
-		err := g.data.Follow(workers, g.store.Notify)
-		g.fail(err)
+	case <-ctx.Done():
+	}
+}
+
+// expireLeases runs the lessor whenever this server has that role.
+func (g *generation) expireLeases(ctx context.Context) error {
+	return g.data.Lead(ctx, func(ctx context.Context) (err error) {
+		jobs.Do(jobs.LeaseExpiry, func() { err = g.lessor.Run(ctx) })
 		return err
 	})
 }
 
 // endWatches ends all watch streams, if any were served.
-func (g *generation) endWatches() {
-	if g.endHub != nil {
-		g.endHub()
-	}
-}
+func (g *generation) endWatches() { g.watching.Cancel() }
 
 // stop stops what is left and closes the data. The result is why the store
 // failed, if it did.
 func (g *generation) stop() error {
 	g.stopOnce.Do(func() {
 		var errs []error
-		if g.endStore != nil {
-			g.endHub()
-			g.endWorkers()
-			errs = append(errs, g.hubDone.Wait(), g.workersDone.Wait())
-			g.endStore()
+		if g.storing != nil {
+			g.watching.Cancel()
+			g.working.Cancel()
+			errs = append(errs, g.watching.Wait(), g.working.Wait())
+			g.storing.Cancel()
 			g.data.GiveUp()
-			err := g.storeDone.Wait()
+			err := g.storing.Wait()
 			if errors.Is(err, eventlog.ErrInterrupted) {
 				g.backend.log.Warn("the server stopped while a write waited for a majority of the nodes: its outcome is unknown")
 				err = nil

@@ -1,0 +1,26 @@
+package embed
+
+import (
+	"context"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/pkg/store"
+)
+
+// This file lists what a server does by itself, by owner. jobs.Table describes each job. A node of a cluster adds
+// the list in pkg/cluster/tasks.go, and the backups have theirs in internal/backup/service.
+
+// run starts the tasks of one opening of the data. An error ends the generation.
+func (g *generation) run() {
+	ctx := g.backend.jobs.Context(context.Background())
+	listener := store.Listener{OnApply: g.applied, WantsPrev: g.hub.WantsPrev}
+	g.storing = jobs.Start(ctx, g.fail, jobs.Fallible(jobs.Write, func(ctx context.Context) error { return g.store.Run(ctx, listener) }))
+	g.watching = jobs.Start(ctx, g.fail, jobs.Fallible(jobs.Watches, g.hub.Run))
+	g.working = jobs.Start(ctx, g.fail,
+		jobs.Loop(jobs.Supervise, g.watchData),
+		jobs.Loop(jobs.Purge, g.purger.Run),
+		jobs.Loop(jobs.StuckDuties, g.judgeDuties),
+		jobs.Fallible(jobs.LeaseClaim, g.expireLeases),
+		jobs.Fallible(jobs.Follow, func(ctx context.Context) error { return g.data.Follow(ctx, g.store.Notify) }),
+	)
+}
