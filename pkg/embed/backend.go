@@ -8,7 +8,6 @@ import (
 
 	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/backup/purger"
 	"github.com/keelson-io/keelson/internal/base/jobs"
@@ -61,8 +60,7 @@ type backend struct {
 	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
 	purges    *purger.Server
 
-	endKeeping, endWorkers context.CancelFunc
-	keeping, workers       errgroup.Group
+	keeping, working *jobs.Group // nil until run
 }
 
 // moment is the state of the backend.
@@ -171,33 +169,17 @@ func (b *backend) generation(ctx context.Context) (*generation, error) {
 	}
 }
 
-// run starts the goroutines. It calls ready when the data begins or ceases to be
-// served, and failed after a failure that only a new process can cure.
-func (b *backend) run(ready func(bool), failed func(error)) {
-	keeping, endKeeping := context.WithCancel(context.Background())
-	workers, endWorkers := context.WithCancel(b.jobs.Context(context.Background()))
-	b.endKeeping, b.endWorkers = endKeeping, endWorkers
-	b.newest().run()
-	b.newest().ship()
-	b.keeping.Go(func() error {
-		failed(b.keep(keeping, ready))
-		return nil
-	})
-	b.workers.Go(func() error {
-		b.data.Run(workers)
-		return nil
-	})
-	b.workers.Go(func() error {
-		if b.history != nil {
-			b.history.Run(workers)
-		} else if blobs := b.set.place.History(); blobs != nil {
-			archive.Discard(workers, blobs, b.log)
-		}
-		return nil
-	})
-	b.workers.Go(func() error {
-		return compactor.Run(workers, b.set.policy, b.compactTarget(), compactor.SystemClock{}, b.log)
-	})
+// keepHistory expires the history, or discards it if it is turned off.
+func (b *backend) keepHistory(ctx context.Context) {
+	if b.history != nil {
+		b.history.Run(ctx)
+	} else if blobs := b.set.place.History(); blobs != nil {
+		archive.Discard(ctx, blobs, b.log)
+	}
+}
+
+func (b *backend) compactOften(ctx context.Context) error {
+	return compactor.Run(ctx, b.set.policy, b.compactTarget(), compactor.SystemClock{}, b.log)
 }
 
 // keep replaces generations that have failed until ctx ends. The error is one
@@ -328,8 +310,7 @@ func (b *backend) compactTarget() compactor.Target {
 
 // settle lets the present generation be the last one.
 func (b *backend) settle() {
-	b.endKeeping()
-	_ = b.keeping.Wait() // never fails
+	_ = b.keeping.Stop() // the server has heard of a failure
 }
 
 // endWatches ends all watch streams.
@@ -339,11 +320,10 @@ func (b *backend) endWatches() { b.newest().endWatches() }
 // the data. The result is why the store failed, if it did.
 func (b *backend) stop() error {
 	var err error
-	if b.endWorkers != nil {
+	if b.working != nil {
 		b.settle()
 		b.set.backups.StopShipping()
-		b.endWorkers()
-		err = b.workers.Wait()
+		err = b.working.Stop()
 	}
 	if b.now.Load().phase != driver.Ended { // else the generation was stopped, and why is known
 		b.handOver()

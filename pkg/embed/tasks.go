@@ -10,6 +10,20 @@ import (
 // This file lists what a server does by itself, by owner. jobs.Table describes each job. A node of a cluster adds
 // the list in pkg/cluster/tasks.go, and the backups have theirs in internal/backup/service.
 
+// run starts the tasks that outlive a generation. It calls ready when the data begins or ceases to be
+// served, and failed after a failure that only a new process can cure.
+func (b *backend) run(ready func(bool), failed func(error)) {
+	b.newest().run()
+	b.newest().ship()
+	keep := func(ctx context.Context) error { return b.keep(ctx, ready) }
+	b.keeping = jobs.Start(context.Background(), failed, jobs.Fallible(jobs.Reopen, keep))
+	b.working = jobs.Start(b.jobs.Context(context.Background()), nil,
+		jobs.Loop(jobs.DiskSpace, b.data.Run),
+		jobs.Loop(jobs.History, b.keepHistory),
+		jobs.Fallible(jobs.AutoCompaction, b.compactOften),
+	)
+}
+
 // run starts the tasks of one opening of the data. An error ends the generation.
 func (g *generation) run() {
 	ctx := g.backend.jobs.Context(context.Background())
