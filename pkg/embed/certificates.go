@@ -44,10 +44,7 @@ func (s *Server) CheckCertificates() error {
 }
 
 // watchCertificates lets the log say in time what expires.
-func (s *Server) watchCertificates() {
-	if s.certs == nil && s.peerCerts() == nil {
-		return
-	}
+func (s *Server) watchCertificates(ctx context.Context) {
 	tick := time.NewTicker(certInterval)
 	defer tick.Stop()
 	var warnings jobs.Limiter
@@ -59,7 +56,7 @@ func (s *Server) watchCertificates() {
 				s.log.WithField("subject", c.Subject).WithField("expires", c.Expires.Format(time.RFC3339)).
 					Warn("a client's certificate expires soon or has expired: renew it, and restart that client")
 			}
-		case <-s.closing:
+		case <-ctx.Done():
 			return
 		}
 	}

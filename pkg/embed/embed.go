@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
@@ -51,11 +52,10 @@ type Server struct {
 	mux, metricsMux *listen.Mux  // of the client and of the metrics URLs
 	http, metrics   *http.Server // what they take for HTTP
 
-	serving sync.WaitGroup // accept loops, servers and watchCertificates
-	closing chan struct{}  // closed by shutdown
-	failed  chan error     // the first failure; has room for one
-	ready   chan struct{}  // closed by markReady
-	stop    chan struct{}  // closed by Close
+	running []*jobs.Group // of untilShutdown; only the start adds to it
+	failed  chan error    // the first failure; has room for one
+	ready   chan struct{} // closed by markReady
+	stop    chan struct{} // closed by Close
 	once    sync.Once
 	done    chan struct{} // closed when everything has ended; then err is set
 	err     error
@@ -78,11 +78,11 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		flushLog()
 		return nil, err
 	}
-	go func() {
+	go jobs.Do(jobs.Supervise, func() {
 		s.supervise(ctx)
 		flushLog()
 		close(s.done)
-	}()
+	})
 	return s, nil
 }
 
@@ -99,8 +99,6 @@ func launch(ctx context.Context, cfg Config) (*Server, error) {
 		stop:   make(chan struct{}),
 		done:   make(chan struct{}),
 		ready:  make(chan struct{}),
-
-		closing: make(chan struct{}),
 	}
 	if err := s.open(ctx); err != nil {
 		s.closeListeners()
@@ -230,11 +228,9 @@ func (s *Server) supervise(ctx context.Context) {
 	}
 }
 
-// untilShutdown runs fn in the background. The shutdown ends its context, and waits for it.
-func (s *Server) untilShutdown(fn func(context.Context)) {
-	ctx, cancel := context.WithCancel(context.Background())
-	s.serving.Go(func() { fn(ctx) })
-	s.serving.Go(func() { <-s.closing; cancel() })
+// untilShutdown starts tasks. The shutdown ends their context, and waits for them. An error stops the server.
+func (s *Server) untilShutdown(tasks ...jobs.Task) {
+	s.running = append(s.running, jobs.Start(context.Background(), s.fail, tasks...))
 }
 
 // fail makes the server stop for err, if it is the first one.

@@ -1,11 +1,15 @@
 package embed
 
 import (
+	"context"
+
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // shareMetrics implements Config.MetricsRegisterer.
@@ -18,7 +22,10 @@ func (s *Server) shareMetrics() {
 		s.log.WithError(err).Warn("cannot register the metrics: give each server its own MetricsRegisterer")
 		return
 	}
-	s.serving.Go(func() { <-s.closing; host.Unregister(metrics) })
+	s.untilShutdown(jobs.Loop(jobs.Supervise, func(ctx context.Context) {
+		<-ctx.Done()
+		host.Unregister(metrics)
+	}))
 }
 
 // hostMetrics collects a server's metrics, except those of the process, which its host has already.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -91,7 +92,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 	if err := takeover.Retry(ctx, log, func() error { return kine.Confirm(ctx) }); err != nil {
 		return nil, errors.Join(err, s.shutdown(), kine.Close())
 	}
-	s.untilShutdown(func(ctx context.Context) { s.fail(takeover.Watch(ctx, log, kine)) })
+	s.untilShutdown(jobs.Fallible(jobs.KineWatch, func(ctx context.Context) error { return takeover.Watch(ctx, log, kine) }))
 	s.release = kine.Close
 	return s, nil
 }

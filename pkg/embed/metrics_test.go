@@ -147,7 +147,7 @@ func TestStoppedBeforeServing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{set: set, log: set.Logger, failed: make(chan error, 1), stop: make(chan struct{}), done: make(chan struct{}), closing: make(chan struct{})}
+	s := &Server{set: set, log: set.Logger, failed: make(chan error, 1), stop: make(chan struct{}), done: make(chan struct{})}
 	if err := s.open(t.Context()); err != nil {
 		t.Fatal(err)
 	}

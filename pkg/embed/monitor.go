@@ -1,20 +1,8 @@
 package embed
 
-import (
-	"context"
-)
-
 // Verdicts delivers the server's verdict on its own health whenever that changes, as one line for people.
 // The rules are those of keelson status. The channel keeps only the newest line, and is never closed.
 func (s *Server) Verdicts() <-chan string { return s.monitor.Verdicts }
 
 // CheckHealth makes the server check itself now, and call Config.HeartbeatURL if it finds no problem. It does not wait.
 func (s *Server) CheckHealth() { s.monitor.Check() }
-
-// watchHealth runs the checks and the heartbeat until shutdown.
-func (s *Server) watchHealth() {
-	s.untilShutdown(func(ctx context.Context) { s.monitor.Run(ctx, s.log) })
-	if s.set.pinger != nil {
-		s.untilShutdown(func(ctx context.Context) { s.set.pinger.Run(ctx, s.monitor.Beats, s.log) })
-	}
-}

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -40,6 +41,8 @@ type (
 		ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
 	}
 )
+
+var _ hasPeers = (*cluster.Node)(nil)
 
 // newReporter returns what answers keelson status.
 func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
@@ -129,15 +132,4 @@ func (b *backend) confirm(ctx context.Context) error {
 		return errors.New("its data is unavailable")
 	}
 	return b.newest().store.Fence(ctx)
-}
-
-// exchangeFacts keeps the servers that share the data informed of each other, until shutdown.
-func (s *Server) exchangeFacts() {
-	s.untilShutdown(func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) })
-	if s.reporter.Roster != nil {
-		s.untilShutdown(func(ctx context.Context) { s.reporter.Publish(ctx, s.log) })
-	}
-	if s.reporter.Roster != nil || s.reporter.Members != nil {
-		s.untilShutdown(s.followRetention)
-	}
 }

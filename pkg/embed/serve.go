@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/gateway"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -130,41 +131,43 @@ func (s *Server) serve() {
 	ready := &readiness{report: s.api.SetReady, joined: s.backend.node == nil}
 	if n := s.backend.node; n != nil { // first: it registers the services once more
 		n.Serve(s.api, s.advertise, func() { ready.setJoined(); s.markReady() }, s.fail)
-		s.serving.Go(s.warnOfPeers)
 	}
-	s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.grpc.Serve(s.mux.GRPC()))) })
-	if s.gateway != nil {
-		s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.grpc.Serve(s.gateway.Listener()))) })
+	s.untilShutdown(s.servers()...)
+	s.shareMetrics()
+	ready.setServing(true)
+	s.backend.run(ready.setServing, s.fail)
+	s.untilShutdown(s.tasks()...)
+	s.set.backups.Start(s.backend.jobs.Context(context.Background()))
+}
+
+// servers are the tasks that answer clients until shutdown closes the listeners.
+func (s *Server) servers() []jobs.Task {
+	tasks := []jobs.Task{
+		jobs.Server(func() error { return listen.IgnoreClosed(s.grpc.Serve(s.mux.GRPC())) }),
+		jobs.Server(func() error { return listen.IgnoreClosed(s.grpc.Serve(s.gateway.Listener())) }).If(s.gateway != nil),
+		jobs.Server(func() error { return listen.IgnoreClosed(s.http.Serve(s.mux.HTTP())) }),
+		jobs.Server(func() error { return listen.IgnoreClosed(s.metrics.Serve(s.metricsMux.HTTP())) }),
 	}
-	s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.http.Serve(s.mux.HTTP()))) })
-	s.serving.Go(func() { s.fail(listen.IgnoreClosed(s.metrics.Serve(s.metricsMux.HTTP()))) })
 	for _, l := range s.listeners {
 		mux := s.mux
 		if l.metrics {
 			mux = s.metricsMux
 		}
-		switch {
-		case l.Listener == nil:
-		case l.both:
-			s.serving.Go(func() { s.fail(mux.ServeBoth(l, l.certs)) })
-		default:
-			s.serving.Go(func() { s.fail(mux.Serve(l, l.certs)) })
+		serve := mux.Serve
+		if l.both {
+			serve = mux.ServeBoth
 		}
+		tasks = append(tasks, jobs.Server(func() error { return serve(l, l.certs) }).If(l.Listener != nil))
 	}
-	s.serving.Go(s.watchCertificates)
-	s.exchangeFacts()
-	s.shareMetrics()
-	ready.setServing(true)
-	s.backend.run(ready.setServing, s.fail)
-	s.untilShutdown(s.watchSpace)
-	s.watchHealth()
-	s.set.backups.Start(s.backend.jobs.Context(context.Background()))
+	return tasks
 }
 
 // shutdown stops everything from the clients to the disk.
 func (s *Server) shutdown() error {
 	start := time.Now()
-	close(s.closing)
+	for _, g := range s.running {
+		g.Cancel()
+	}
 	s.closeListeners()
 	s.set.backups.Cancel()
 	s.backend.settle() // from here on nothing makes the server ready again
@@ -179,7 +182,9 @@ func (s *Server) shutdown() error {
 	}
 	_ = s.mux.Close()
 	_ = s.metricsMux.Close()
-	s.serving.Wait()
+	for _, g := range s.running {
+		_ = g.Wait() // fail has heard of each error
+	}
 	s.set.backups.Finish()
 	var flushing sync.WaitGroup
 	flushing.Go(s.traces.stop)

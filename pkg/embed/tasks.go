@@ -10,6 +10,21 @@ import (
 // This file lists what a server does by itself, by owner. jobs.Table describes each job. A node of a cluster adds
 // the list in pkg/cluster/tasks.go, and the backups have theirs in internal/backup/service.
 
+// tasks lists those that last until the shutdown.
+func (s *Server) tasks() []jobs.Task {
+	isNode, isInstance := s.backend.node != nil, s.reporter.Roster != nil
+	return []jobs.Task{
+		jobs.Loop(jobs.Certificates, s.watchCertificates).If(s.certs != nil || s.peerCerts() != nil),
+		jobs.Loop(jobs.QuotaAlarm, s.watchSpace),
+		jobs.Loop(jobs.SharedFacts, func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) }),
+		jobs.Loop(jobs.SharedFacts, func(ctx context.Context) { s.reporter.Publish(ctx, s.log) }).If(isInstance),
+		jobs.Loop(jobs.SharedFacts, s.followRetention).If(isNode || isInstance),
+		jobs.Loop(jobs.SelfCheck, s.warnOfPeers).If(isNode),
+		jobs.Loop(jobs.SelfCheck, func(ctx context.Context) { s.monitor.Run(ctx, s.log) }),
+		jobs.Loop(jobs.Heartbeat, func(ctx context.Context) { s.set.pinger.Run(ctx, s.monitor.Beats, s.log) }).If(s.set.pinger != nil),
+	}
+}
+
 // run starts the tasks that outlive a generation. It calls ready when the data begins or ceases to be
 // served, and failed after a failure that only a new process can cure.
 func (b *backend) run(ready func(bool), failed func(error)) {

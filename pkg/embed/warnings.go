@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,7 +17,7 @@ import (
 const authPollInterval = 500 * time.Millisecond
 
 // warnOfPeers warns, once users are enabled, if a client may get around them on the peer port.
-func (s *Server) warnOfPeers() {
+func (s *Server) warnOfPeers(ctx context.Context) {
 	warning := s.peerWarning()
 	if warning == "" {
 		return
@@ -24,7 +25,7 @@ func (s *Server) warnOfPeers() {
 	for !s.backend.newest().store.Auth().Enabled() {
 		select {
 		case <-time.After(authPollInterval):
-		case <-s.closing:
+		case <-ctx.Done():
 			return
 		}
 	}
