@@ -165,9 +165,8 @@ func (g *generation) watchData(ctx context.Context) {
 
 // expireLeases runs the lessor whenever this server has that role.
 func (g *generation) expireLeases(ctx context.Context) error {
-	return g.data.Lead(ctx, func(ctx context.Context) (err error) {
-		jobs.Do(jobs.LeaseExpiry, func() { err = g.lessor.Run(ctx) })
-		return err
+	return g.data.Lead(ctx, func(ctx context.Context) error {
+		return jobs.Start(ctx, nil, jobs.Fallible(jobs.LeaseExpiry, g.lessor.Run)).Wait()
 	})
 }
 
