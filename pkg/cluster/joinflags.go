@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -75,7 +76,7 @@ func (c *settings) advertiseListeners(host string, join []listen.URL) error {
 	if err != nil {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
 	}
-	all, _ := net.InterfaceAddrs() // a missing address is reported below
+	all, _ := clusterspec.LocalNetwork() // a missing address is reported below
 	for i, u := range urls {
 		if !u.Wildcard() {
 			continue
@@ -99,13 +100,13 @@ func (c *settings) advertiseListeners(host string, join []listen.URL) error {
 
 // externalIP returns one of this machine's addresses that others may reach, or "". The first may be a
 // virtual IP or a bridge's, so it prefers one that join lists. A single URL may itself be a virtual IP.
-func externalIP(all []net.Addr, onlyIPv4 bool, join []listen.URL) (first string) {
-	for _, a := range all {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() && (!onlyIPv4 || n.IP.To4() != nil) {
-			if len(join) > 1 && slices.ContainsFunc(join, func(u listen.URL) bool { return n.IP.Equal(net.ParseIP(u.Host())) }) {
-				return n.IP.String()
+func externalIP(all clusterspec.Network, onlyIPv4 bool, join []listen.URL) (first string) {
+	for _, a := range all.Lasting() {
+		if !onlyIPv4 || a.IP.To4() != nil {
+			if len(join) > 1 && slices.ContainsFunc(join, func(u listen.URL) bool { return a.IP.Equal(net.ParseIP(u.Host())) }) {
+				return a.IP.String()
 			}
-			first = cmp.Or(first, n.IP.String())
+			first = cmp.Or(first, a.IP.String())
 		}
 	}
 	return first

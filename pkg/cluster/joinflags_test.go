@@ -6,14 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 func TestExternalIPPrefersTheAddressInJoin(t *testing.T) {
-	var own []net.Addr
+	own := clusterspec.Network{{IPNet: net.IPNet{IP: net.ParseIP("fd00::77")}, Temporary: true}}
 	for _, ip := range []string{"127.0.0.1", "192.0.2.10", "10.0.0.1"} {
-		own = append(own, &net.IPNet{IP: net.ParseIP(ip)})
+		own = append(own, clusterspec.Address{IPNet: net.IPNet{IP: net.ParseIP(ip)}})
 	}
 	for list, want := range map[string]string{
 		"https://10.0.0.1:2380,https://10.0.0.2:2380": "10.0.0.1",
@@ -21,7 +22,7 @@ func TestExternalIPPrefersTheAddressInJoin(t *testing.T) {
 		"https://10.0.0.1:2380":                       "192.0.2.10",
 	} {
 		join, err := listen.ParseURLs(strings.Split(list, ","))
-		if got := externalIP(own, true, join); got != want || err != nil {
+		if got := externalIP(own, false, join); got != want || err != nil {
 			t.Errorf("--join=%s: %s, %v; want %s", list, got, err, want)
 		}
 	}
@@ -59,6 +60,20 @@ func TestJoinSettings(t *testing.T) {
 		}
 		if !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: %s, want %s", tt.config, got, tt.want)
+		}
+	}
+}
+
+func TestOwnNameOnLoopback(t *testing.T) {
+	for own, want := range map[string]string{
+		"https://10.0.0.1:2380": "10.0.0.1:2380", "https://10.0.0.1:2390": "127.0.1.1:2380",
+		"https://0.0.0.0:2380": "127.0.1.1:2380", "https://127.0.0.2:2380": "127.0.1.1:2380",
+	} {
+		urls, err := listen.ParseURLs([]string{own})
+		n := &Node{set: &settings{listen: urls}}
+		got := n.inPlaceOfLoopback([]string{"127.0.1.1:2380", "10.0.0.2:2380"})
+		if got[0] != want || got[1] != "10.0.0.2:2380" || err != nil {
+			t.Errorf("a node at %s asks %v: %v", own, got, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -188,7 +190,7 @@ func (n *Node) describeAll(ctx context.Context, target string, self profile) (fo
 		if all, err = addressesOf(ctx, target); err != nil {
 			return nil, err
 		}
-		slices.Sort(all)
+		all = slices.Compact(slices.Sorted(slices.Values(n.inPlaceOfLoopback(all))))
 	}
 	profiles, errs := make([]profile, len(all)), make([]error, len(all))
 	var asking sync.WaitGroup
@@ -205,9 +207,27 @@ func (n *Node) describeAll(ctx context.Context, target string, self profile) (fo
 	for i, address := range all {
 		if len(found) > 0 && !answered[address[0] == '['] {
 			errs[i] = nil
-		} else if errs[i] != nil && address != target { // /etc/hosts often maps a machine's own name to 127.0.1.1
+		} else if errs[i] != nil && address != target {
 			errs[i] = fmt.Errorf("%s resolves to %s: %w", target, address, errs[i])
 		}
 	}
 	return found, errors.Join(errs...)
+}
+
+// inPlaceOfLoopback replaces the loopback addresses of a name with this node's listener at that port, unless the node
+// listens on loopback. Debian's /etc/hosts maps the machine's own name to 127.0.1.1.
+func (n *Node) inPlaceOfLoopback(resolved []string) []string {
+	if n.set == nil || slices.ContainsFunc(n.set.listen, listen.URL.Loopback) { // a Visitor has no settings
+		return resolved
+	}
+	for i, address := range resolved {
+		at, _ := netip.ParseAddrPort(address) // the zero value is no loopback
+		for _, u := range n.set.listen {
+			own, _ := netip.ParseAddrPort(u.Address)
+			if at.Addr().IsLoopback() && own.Port() == at.Port() && !u.Wildcard() {
+				resolved[i] = u.Address
+			}
+		}
+	}
+	return resolved
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -104,11 +105,10 @@ var loopbackHosts = []string{"127.0.0.1", "localhost"}
 // machine's external addresses, its name, and loopback. Loopback comes first if there is no
 // external address.
 func wildcardHosts(wildcard string) (hosts []string) {
-	addrs, _ := net.InterfaceAddrs() // without them the loopback is left
-	for _, a := range addrs {
-		n, ok := a.(*net.IPNet)
-		if ok && n.IP.IsGlobalUnicast() && (wildcard != "0.0.0.0" || n.IP.To4() != nil) {
-			hosts = append(hosts, n.IP.String())
+	own, _ := clusterspec.LocalNetwork() // without them the loopback is left
+	for _, a := range own.Lasting() {
+		if wildcard != "0.0.0.0" || a.IP.To4() != nil {
+			hosts = append(hosts, a.IP.String())
 		}
 	}
 	if len(hosts) == 0 {

@@ -117,7 +117,7 @@ func (j *Join) planNode(ctx context.Context) (err error) {
 }
 
 func (j *Join) observe(ctx context.Context) (err error) {
-	if j.network, err = net.InterfaceAddrs(); err != nil {
+	if j.network, err = localNetwork(); err != nil {
 		return err
 	}
 	id, _, _ := raftlog.Identify(j.DataDir) // Look reports damage
@@ -131,8 +131,9 @@ func (j *Join) observe(ctx context.Context) (err error) {
 			own = append(own, url)
 		}
 	}
+	others := slices.DeleteFunc(slices.Concat(j.PeerURLs, j.Node.Join), func(url string) bool { return j.network.isAlias(ctx, url) })
 	for began := time.Now(); ; jobs.Sleep(ctx, time.Second) {
-		if j.View, err = j.peers.Look(ctx, own, slices.Concat(j.PeerURLs, j.Node.Join)); err != nil {
+		if j.View, err = j.peers.Look(ctx, own, others); err != nil {
 			return err
 		}
 		if !j.isChanging() || time.Since(began) > electionTime {
@@ -219,7 +220,7 @@ func (j *Join) joinURLs(ctx context.Context) []string {
 			urls = append(urls, m.PeerURLs...)
 		}
 	}
-	urls = slices.DeleteFunc(urls, func(url string) bool { return j.network.local(ctx, url) != "" })
+	urls = slices.DeleteFunc(urls, func(url string) bool { return j.network.leadsHere(ctx, url) })
 	return slices.Compact(slices.Sorted(slices.Values(append(urls, j.OwnURL))))
 }
 
@@ -228,8 +229,7 @@ func (j *Join) onThisMachine(ctx context.Context, list string) string {
 	urls := strings.Split(list, ",")
 	for i, url := range urls {
 		if net.ParseIP(hostOf(url)).IsGlobalUnicast() && j.network.local(ctx, url) == "" {
-			scheme, _, _ := strings.Cut(url, "://")
-			urls[i] = scheme + "://" + net.JoinHostPort(hostOf(j.OwnURL), url[strings.LastIndex(url, ":")+1:])
+			urls[i] = withHost(url, net.ParseIP(hostOf(j.OwnURL)))
 		}
 	}
 	return strings.Join(urls, ",")

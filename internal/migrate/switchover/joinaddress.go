@@ -1,15 +1,14 @@
 package switchover
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -34,39 +33,99 @@ func PeerURL(text string) (string, error) {
 	return u.String(), nil
 }
 
-// network is this machine's addresses.
-type network []net.Addr
+// network is this machine's addresses, and its view of names.
+type network struct {
+	clusterspec.Network
+	lookup func(ctx context.Context, host string) ([]string, error)
+	source func(ctx context.Context, peerURL string) net.IP // from which the machine would send
+}
 
-// local returns peerURL with an IP address if it leads to this machine, or else "".
-func (n network) local(ctx context.Context, peerURL string) string {
-	u, err := url.Parse(peerURL)
-	if err != nil || u.Hostname() == "" {
-		return ""
+func localNetwork() (network, error) {
+	own, err := clusterspec.LocalNetwork()
+	return network{own, lookup.Host, sourceOf}, err
+}
+
+func (n network) resolve(ctx context.Context, peerURL string) (ips []net.IP) {
+	found, _ := n.lookup(ctx, hostOf(peerURL)) // the search for members reports it
+	for _, text := range found {
+		ips = append(ips, net.ParseIP(text))
 	}
-	ips, _ := net.DefaultResolver.LookupIP(ctx, "ip", u.Hostname()) // the search for members reports it
-	for _, address := range n {
-		if a, ok := address.(*net.IPNet); ok && slices.ContainsFunc(ips, a.IP.Equal) {
-			return "https://" + net.JoinHostPort(a.IP.String(), u.Port())
+	return ips
+}
+
+// local returns peerURL with an IP address if it leads to an address at which this machine can be a node, or else "".
+// An IP address is the operator's choice. Among those of a name, keelson chooses.
+func (n network) local(ctx context.Context, peerURL string) string {
+	candidates, ips := n.Lasting(), n.resolve(ctx, peerURL)
+	if host := hostOf(peerURL); net.ParseIP(host) != nil || host == "localhost" {
+		candidates = n.Network
+	}
+	for _, a := range candidates {
+		if slices.ContainsFunc(ips, a.IP.Equal) {
+			return withHost(peerURL, a.IP)
 		}
 	}
 	return ""
 }
 
+// isAlias reports whether peerURL means this machine, but has no address of it for other nodes.
+// Debian's /etc/hosts maps the machine's own name to 127.0.1.1.
+func (n network) isAlias(ctx context.Context, peerURL string) bool {
+	isHere := func(ip net.IP) bool {
+		_, found := n.Find(ip)
+		return found || ip.IsLoopback()
+	}
+	return n.local(ctx, peerURL) == "" && slices.ContainsFunc(n.resolve(ctx, peerURL), isHere)
+}
+
+// leadsHere reports whether peerURL means this machine.
+func (n network) leadsHere(ctx context.Context, peerURL string) bool {
+	return n.local(ctx, peerURL) != "" || n.isAlias(ctx, peerURL)
+}
+
+func (n network) isTemporary(peerURL string) bool {
+	a, _ := n.Find(net.ParseIP(hostOf(peerURL)))
+	return a.Temporary
+}
+
+// toward returns this machine's URL for the node at peer, or "".
+func (n network) toward(ctx context.Context, peer string) string {
+	beside := n.Lasting().OwnURL([]string{peer})
+	if a, _ := n.Find(net.ParseIP(hostOf(beside))); beside != "" && !a.Deprecated {
+		return beside
+	}
+	if ip := n.InPlaceOf(n.source(ctx, peer)); ip != nil {
+		return withHost(peer, ip)
+	}
+	return beside
+}
+
 // chooseOwnURL prefers what the operator has typed, then what the node has had, and then the route to the others.
 func (j *Join) chooseOwnURL(ctx context.Context, listed []string) (string, error) {
+	n, typed := j.network, append(slices.Clip(j.PeerURLs), j.OwnURL)
+	if i := slices.IndexFunc(typed, n.isTemporary); i >= 0 {
+		return "", ErrNoAddress.Errorf("%s is a temporary address, which this machine will lose: "+
+			"use one that ip address does not call temporary", hostOf(typed[i]))
+	}
 	if j.OwnURL != "" {
-		if own := j.network.local(ctx, j.OwnURL); own != "" {
+		if own := n.local(ctx, j.OwnURL); own != "" {
 			return own, nil
 		}
-		return "", ErrNoAddress.Errorf("--address: this machine does not have %s", hostOf(j.OwnURL))
+		return "", ErrNoAddress.Errorf("--address: %s is not an address at which other machines reach this one", hostOf(j.OwnURL))
 	}
 	for _, candidate := range slices.Concat(j.PeerURLs, listed, j.Node.ListenPeerURLs, j.Node.Join) {
-		if own := j.network.local(ctx, candidate); own != "" {
+		if own := n.local(ctx, candidate); own != "" && !n.isTemporary(own) {
 			return own, nil
 		}
 	}
-	for _, peer := range slices.Concat(j.PeerURLs, j.Node.Join) {
-		if own := cmp.Or(clusterspec.OwnURL(j.network, []string{peer}), sourceOf(ctx, peer)); own != "" {
+	peers := slices.Concat(j.PeerURLs, j.Node.Join)
+	alias := slices.IndexFunc(peers, func(peer string) bool { return n.isAlias(ctx, peer) })
+	for _, peer := range peers {
+		own := n.toward(ctx, peer)
+		if own != "" && alias >= 0 { // it has this node's port
+			return withHost(peers[alias], net.ParseIP(hostOf(own))), nil
+		}
+		if own != "" {
 			return own, nil
 		}
 	}
@@ -74,19 +133,16 @@ func (j *Join) chooseOwnURL(ctx context.Context, listed []string) (string, error
 }
 
 // sourceOf asks the routing table, and sends nothing.
-func sourceOf(ctx context.Context, peerURL string) string {
-	u, err := url.Parse(peerURL)
+func sourceOf(ctx context.Context, peerURL string) net.IP {
+	conn, err := new(net.Dialer).DialContext(ctx, "udp", strings.TrimPrefix(peerURL, "https://"))
 	if err != nil {
-		return ""
-	}
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", u.Host)
-	if err != nil {
-		return ""
+		return nil
 	}
 	defer conn.Close()
-	ip := conn.LocalAddr().(*net.UDPAddr).IP
-	if !ip.IsGlobalUnicast() { // /etc/hosts often maps a machine's own name to 127.0.1.1
-		return ""
-	}
-	return "https://" + net.JoinHostPort(ip.String(), u.Port())
+	return conn.LocalAddr().(*net.UDPAddr).IP
+}
+
+func withHost(peerURL string, ip net.IP) string {
+	scheme, _, _ := strings.Cut(peerURL, "://")
+	return scheme + "://" + net.JoinHostPort(ip.String(), peerURL[strings.LastIndex(peerURL, ":")+1:])
 }

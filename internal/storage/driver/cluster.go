@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -92,8 +91,8 @@ func (c *ClusterConfig) ImpliedPeerURL() string {
 	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
 		return ""
 	}
-	all, _ := net.InterfaceAddrs() // the server then asks for the URL
-	return clusterspec.OwnURL(all, c.Join)
+	own, _ := clusterspec.LocalNetwork() // the server then asks for the URL
+	return own.OwnURL(c.Join)
 }
 
 // Members parses InitialCluster, which is name=URL,name=URL,… and repeats the name for
