@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
@@ -130,7 +132,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case hasData && first:
+	case hasData && (first || seat.Load(n.dir).First):
 		n.deriveIDs()
 		return nil
 	case hasData && !restored && !n.set.mayFound():
@@ -184,6 +186,9 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 		n.log.WithField("nodes", fmt.Sprint(s.waiting)).Info("no node has a cluster: creating one, which the others join")
 		return n.found(ctx) // meanwhile, the others see that this node is founding
 	case stepAskLeader:
+		if err := n.inherit(ctx, next.leader); err != nil {
+			return err
+		}
 		added, err := n.callAny(ctx, next.leader.PeerURLs, methodAdd, f.self)
 		if err != nil {
 			return fmt.Errorf("the leader, which advertises %s, has not added this node: %w", strings.Join(next.leader.PeerURLs, ","), err)
@@ -193,6 +198,25 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 	case stepTakeSeat:
 		n.id, n.joined = next.id, next.members
 		n.log.Info("the cluster has already added this node as a voter")
+	}
+	return err
+}
+
+// inherit offers the leader's settings to this node before it joins, so that it never leads without them.
+func (n *Node) inherit(ctx context.Context, leader raftlog.Member) error {
+	if n.set.Inherit == nil {
+		return nil
+	}
+	shared, err := n.callAny(ctx, leader.PeerURLs, methodSettings, profile{})
+	if errors.Is(err, errors.ErrUnsupported) { // an earlier release
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the leader has not told its settings: %w", err)
+	}
+	err = n.set.Inherit(n.self.PeerURLs[0], shared.Settings)
+	if errors.Is(err, clusterspec.ErrInherited) {
+		return advice.Tag(err, errFinal)
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -102,7 +103,7 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	case err == nil || !remote:
 		return response, err
 	case s.Code() == codes.Unimplemented:
-		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address)
+		return response, advice.Tag(fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address), errors.ErrUnsupported)
 	default:
 		return response, fmt.Errorf("%s: %w", address, late(ctx, limit, errors.New(s.Message())))
 	}

@@ -85,6 +85,7 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 			switch isLocal := slices.ContainsFunc(local, func(l profile) bool { return l.ID == p.ID && l.Process == p.Process }); {
 			case isLocal:
 				view.Running, view.Serving = true, p.serves()
+				view.Empty = p.Cluster == 0 && !p.HasData
 			case len(p.Members) == 0:
 			case p.ID == stored.ID && !p.otherCluster(stored):
 				view.Original = d.address

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -116,7 +117,7 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if own := c.Server.Cluster.ImpliedPeerURL(); own != "" { // earlier releases need it
 		implied = append(implied, [2]string{"listen-peer-urls", own})
 	}
-	text, err := generated.Merge(c.ConfigFile, implied...)
+	text, err := generated.Merge(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited), implied...)
 	if err != nil {
 		return err
 	}

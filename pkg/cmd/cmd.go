@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/internal/cli/status"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -51,6 +52,9 @@ func Run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	ran, err := root.ExecuteContextC(ctx)
+	if errors.Is(err, clusterspec.ErrInherited) {
+		return Run(ctx, args, environ, stdout, stderr)
+	}
 	serves := ran == root && !root.Flags().Changed(checkFlag) && !root.Flags().Changed(printFlag)
 	if serves && errors.Is(err, config.ErrUsage) && root.Flags().NArg() == 0 { // not a mistyped command
 		serve.NoteBadSettings(ctx, args, environ, err)
@@ -128,6 +132,7 @@ func newRoot(args, environ []string) *cobra.Command {
 			if typedHeartbeat {
 				c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
 			}
+			migrate.LetInherit(&cli.DataFlags{Config: c, Flags: cmd.Flags()}, args, environ)
 			return serve.Run(cmd.Context(), c)
 		},
 	}

@@ -165,7 +165,8 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	}
 	var file map[string]fileValue
 	if c.ConfigFile != "" {
-		if file, err = c.readFile(c.fileToRead(fs), fs); err != nil {
+		dataDir, _ := env.lookup("data-dir")
+		if file, err = c.readFile(c.fileToRead(fs), fs, cmp.Or(c.Server.DataDir, dataDir.value)); err != nil {
 			return err
 		}
 	}

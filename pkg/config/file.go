@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -19,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // fileValue is a value from the file, in the syntax of its flag.
@@ -43,8 +45,9 @@ func (c *Config) fileToRead(fs *pflag.FlagSet) string {
 	return c.ConfigFile
 }
 
-// readFile reads a file together with the generated settings of the configuration file.
-func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue, error) {
+// readFile reads a file together with the generated and inherited settings of the configuration file.
+// dataDir is that of a flag or a variable, if there is one.
+func (c *Config) readFile(path string, fs *pflag.FlagSet, dataDir string) (map[string]fileValue, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, Usagef("--config-file: %s", err)
@@ -57,9 +60,15 @@ func (c *Config) readFile(path string, fs *pflag.FlagSet) (map[string]fileValue,
 	if err != nil {
 		return nil, Usagef("%s", err)
 	}
+	overrides := settings.InEffect(content)
+	inherited, err := settings.Inherited(filepath.Join(cmp.Or(dataDir, own["data-dir"].text), layout.Inherited), content)
+	if err != nil {
+		return nil, Usagef("%s", err)
+	}
+	maps.Copy(overrides, inherited)
 	values := map[string]fileValue{}
 	maps.Copy(values, own)
-	for name, text := range settings.InEffect(content) {
+	for name, text := range overrides {
 		switch {
 		case text == "":
 			delete(values, name)

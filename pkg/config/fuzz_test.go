@@ -67,7 +67,7 @@ func FuzzConfigFile(f *testing.F) {
 		}
 		all := pflag.NewFlagSet("", pflag.ContinueOnError)
 		New().AddFlags(all)
-		settings, err := New().readFile(path, all)
+		settings, err := New().readFile(path, all, "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,6 +24,7 @@ func newYear(l *load) *year {
 	page.Leave(t, "TestClusterPage runs it", "Remove a node", "keelson member")
 	page.Take(t, "Changing the control plane's machines", "keelson join")
 	page.Take(t, "Repair the wiring", status)
+	page.Leave(t, "TestGuide runs it", "Grow from one node", "keelson join --new", "keelson --print-config")
 	return &year{
 		load: l, machines: len(l.nodes),
 		add:      page.Take(t, "Add or replace a node", "keelson join"),
@@ -268,9 +269,14 @@ func TestGuide(t *testing.T) {
 		first.run("keelson token > /etc/keelson/token")
 		second.copyFromFirst("etc/keelson/token")
 		last.copyFromFirst("etc/keelson/token")
-		for _, n := range r.nodes {
+		first.run("echo 'max-txn-ops: 321' >>" + config)
+		for _, n := range []*node{second, first, last} {
 			if strings.HasSuffix(t.Name(), "new") {
 				n.does(found)
+				if n == first {
+					first.until(keelsonctl + "put grows yes")
+					second.until("keelson --print-config | grep 'max-txn-ops: 321'")
+				}
 				continue
 			}
 			n.run(`printf '%s\n' 'listen-peer-urls: https://` + n.address + `:2380' 'cluster-size: 3' 'token-file: /etc/keelson/token' \

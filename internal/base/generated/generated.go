@@ -35,14 +35,16 @@ type Settings map[string]Setting
 func Path(configFile string) string { return configFile + ".generated" }
 
 // Read returns the settings that belong to configFile. There may be none.
-func Read(configFile string) (Settings, error) {
-	text, err := os.ReadFile(Path(configFile))
+func Read(configFile string) (Settings, error) { return read(Path(configFile)) }
+
+func read(path string) (Settings, error) {
+	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	var stored Settings
 	if err := yaml.Unmarshal(text, &stored); err != nil {
-		return nil, fmt.Errorf("%s: %w", Path(configFile), err)
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	settings := Settings{}
 	maps.Copy(settings, stored)
@@ -90,14 +92,19 @@ func flagText(node *yaml.Node) string {
 	return node.Value + strings.Join(items, ",")
 }
 
-// Merge returns the content of configFile with its generated settings, and any implied ones, written into it.
-func Merge(configFile string, implied ...[2]string) ([]byte, error) {
+// Merge returns the content of configFile with its generated settings, those at inherited, and any implied ones, written into it.
+func Merge(configFile, inherited string, implied ...[2]string) ([]byte, error) {
 	config, err := os.ReadFile(configFile)
 	if err != nil {
 		return nil, err
 	}
 	settings, err := Read(configFile)
+	if err != nil {
+		return nil, err
+	}
 	values := settings.InEffect(config)
+	more, err := settings.Inherited(inherited, config)
+	maps.Copy(values, more)
 	for _, pair := range implied {
 		values[pair[0]] = pair[1]
 	}
@@ -128,11 +135,16 @@ func Merge(configFile string, implied ...[2]string) ([]byte, error) {
 
 // Set durably adds keys and values, which override the current content of configFile.
 func Set(configFile string, values [][2]string) error {
+	return SetIn(Path(configFile), configFile, values)
+}
+
+// SetIn is Set for the file at path, such as that of Inherited.
+func SetIn(path, configFile string, values [][2]string) error {
 	config, err := os.ReadFile(configFile)
 	if err != nil {
 		return err
 	}
-	settings, err := Read(configFile)
+	settings, err := read(path)
 	if err != nil {
 		return err
 	}
@@ -144,7 +156,7 @@ func Set(configFile string, values [][2]string) error {
 		}
 		settings[pair[0]] = setting
 	}
-	return settings.save(configFile)
+	return settings.save(path, configFile)
 }
 
 // Remove durably forgets keys, so that configFile alone decides about them.
@@ -160,11 +172,10 @@ func Remove(configFile string, keys ...string) error {
 	if len(settings) == before {
 		return nil
 	}
-	return settings.save(configFile)
+	return settings.save(Path(configFile), configFile)
 }
 
-func (s Settings) save(configFile string) error {
-	path := Path(configFile)
+func (s Settings) save(path, configFile string) error {
 	if len(s) == 0 {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -29,7 +29,7 @@ const joinExamples = `  # Add this machine, or replace the lost cp3 with it
   keelson join 10.0.0.1
   keelson join 10.0.0.1 --replace=cp3
 
-  # On every node: start a cluster, or continue at new addresses
+  # On every node: start or grow a cluster, or continue at new addresses
   keelson join --new 10.0.0.1 10.0.0.2 10.0.0.3
   keelson join 10.1.0.1 10.1.0.2 10.1.0.3
 

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -44,9 +45,12 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	}
 	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
 	err := run(ctx, c, prepare, note.Started)
-	if errors.Is(err, datastore.ErrRemoved) {
+	switch {
+	case errors.Is(err, datastore.ErrRemoved):
 		note.End(advice.Hint(err, ". To add it again, run keelson join --rejoin"))
-	} else {
+	case errors.Is(err, clusterspec.ErrInherited):
+		note.End(nil)
+	default:
 		note.End(err)
 	}
 	return err
@@ -103,6 +107,13 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	}
 	if errors.Is(err, datastore.ErrRemoved) {
 		return fail(log, err, removedText)
+	}
+	if errors.Is(err, clusterspec.ErrInherited) {
+		if ctx.Err() != nil { // the next start would miss the signal
+			return nil
+		}
+		log.Info(err.Error() + "; starting again with them")
+		return err
 	}
 	if err != nil {
 		return fail(log, err, "keelson could not start")

@@ -1,5 +1,7 @@
 package clusterspec
 
+import "errors"
+
 // View is what a command on a machine finds out about the cluster, whether or not the machine's node runs.
 type View struct {
 	// The node in the data directory.
@@ -11,6 +13,7 @@ type View struct {
 
 	// The process at this machine's peer URL.
 	Running, Serving bool
+	Empty            bool // it waits for a cluster, and has no data
 
 	// The cluster that answers. It is that of the other machines, if any answers.
 	Members  []Member
@@ -36,6 +39,9 @@ var SharedSettings = []string{
 	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "snapshot-s3-ca-file", "backup-encrypt-to",
 	"continuous-backup", "continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention",
 }
+
+// ErrInherited ends the start of a node that has stored such settings. It must read them, and start again.
+var ErrInherited = errors.New("this node has taken over the cluster's settings")
 
 // HasS3Keys is a key of View.Settings if the member has static credentials.
 const HasS3Keys = "has-s3-keys"

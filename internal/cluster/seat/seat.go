@@ -20,6 +20,7 @@ type Seat struct {
 	Holder   lineage.Writer `json:"holder"`
 	PeerURLs []string       `json:"peerURLs"`          // of the other members
 	Founder  bool           `json:"founder,omitempty"` // the operator has chosen this data to start the cluster again
+	First    bool           `json:"first,omitempty"`   // the operator has chosen this single server to grow into a cluster
 }
 
 // Load returns the seat of the data directory dir. It is zero if there is none, or it cannot be read.
@@ -53,6 +54,9 @@ func Take(dir string, peerURLs []string) error {
 
 // Appoint makes the data in dir the founder.
 func Appoint(dir string) error { return Seat{PeerURLs: Load(dir).PeerURLs, Founder: true}.save(dir) }
+
+// MakeFirst lets the single server in dir start a cluster without waiting for the other nodes.
+func MakeFirst(dir string) error { return Seat{First: true}.save(dir) }
 
 // save writes only if something has changed.
 func (s Seat) save(dir string) error {

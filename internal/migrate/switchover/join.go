@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -108,7 +107,10 @@ func (j *Join) planNode(ctx context.Context) (err error) {
 	if len(gone) < len(j.Replace) {
 		j.Notes = append(j.Notes, "--replace names a member that is not on another machine, or no longer exists.")
 	}
-	j.Waiting = j.Job == JobFound || j.Job == JobKeep && !j.hasMajority()
+	j.Waiting = j.Job == JobFound && !j.grows() || j.Job == JobKeep && !j.hasMajority()
+	if j.leavesPair(j.Job) {
+		j.Notes = append(j.Notes, "A cluster of two nodes stops if either fails, so add the third soon.")
+	}
 	settings, err := j.settings(ctx)
 	if err != nil {
 		return err
@@ -131,9 +133,8 @@ func (j *Join) observe(ctx context.Context) (err error) {
 			own = append(own, url)
 		}
 	}
-	others := slices.DeleteFunc(slices.Concat(j.PeerURLs, j.Node.Join), func(url string) bool { return j.network.isAlias(ctx, url) })
 	for began := time.Now(); ; jobs.Sleep(ctx, time.Second) {
-		if j.View, err = j.peers.Look(ctx, own, others); err != nil {
+		if j.View, err = j.peers.Look(ctx, own, j.targets(ctx)); err != nil {
 			return err
 		}
 		if !j.isChanging() || time.Since(began) > electionTime {
@@ -145,7 +146,7 @@ func (j *Join) observe(ctx context.Context) (err error) {
 	}
 	j.seated = seat.IsHere(j.DataDir)
 	j.hasData = j.isNode() || j.Damage != nil
-	if !j.hasData {
+	if !j.hasData && !j.Empty {
 		revision, err := j.Revision(ctx)
 		j.hasData = revision > 1 || err != nil // what cannot be read may be data
 	}
@@ -177,19 +178,11 @@ func (j *Join) settings(ctx context.Context) (changed [][2]string, _ error) {
 	if now := j.Setting("lazy-sync"); now != "0s" { // a cluster does not support it
 		set("lazy-sync", "0s", now)
 	}
-	for _, key := range clusterspec.SharedSettings {
-		value, now := j.Setting(key), j.Setting(key)
-		if shared, ok := j.Settings[key]; ok && j.Job == JobAdd && !j.HasSetting(key) {
-			value = shared
-		}
-		if key == metricsKey {
-			value = j.onThisMachine(ctx, value)
-		}
-		if strings.HasSuffix(key, "-file") && value != "" && !exists(j.Root+value) {
-			return nil, ErrNoToken.Errorf("the cluster's %s, %s, is missing: copy it from a member", key, value)
-		}
-		set(key, value, now)
+	shared, err := j.sharedSettings()
+	if err != nil {
+		return nil, err
 	}
+	changed = append(changed, shared...)
 	if len(changed) > 0 || j.Node.TokenFile == "" { // a template may drop it
 		set("token-file", j.tokenFile(), "")
 	}
@@ -224,17 +217,6 @@ func (j *Join) joinURLs(ctx context.Context) []string {
 	return slices.Compact(slices.Sorted(slices.Values(append(urls, j.OwnURL))))
 }
 
-// onThisMachine puts this node's address in the place of another machine's, in a list of URLs.
-func (j *Join) onThisMachine(ctx context.Context, list string) string {
-	urls := strings.Split(list, ",")
-	for i, url := range urls {
-		if net.ParseIP(hostOf(url)).IsGlobalUnicast() && j.network.local(ctx, url) == "" {
-			urls[i] = withHost(url, net.ParseIP(hostOf(j.OwnURL)))
-		}
-	}
-	return strings.Join(urls, ",")
-}
-
 // Run carries out the plan, and announces each step.
 func (j *Join) Run(ctx context.Context, announce func(string)) error {
 	err := runSteps(ctx, j.Steps, announce)
@@ -249,6 +231,8 @@ func (j *Join) Outcome() string {
 	switch {
 	case !j.concernsCluster():
 		return "Kubernetes on this machine needs no further change."
+	case j.grows():
+		return "This node serves its data as the cluster's first. The others join it once this command has run there: see keelson status."
 	case j.Job == JobFound:
 		return "The cluster forms once this command has run on all its nodes. Then check it with keelson status."
 	case j.Waiting:

@@ -132,6 +132,11 @@ func (j *Join) chooseOwnURL(ctx context.Context, listed []string) (string, error
 	return "", ErrNoAddress.Errorf("cannot tell at which address the other nodes reach this machine: add --address")
 }
 
+// targets returns the URLs at which to look for other nodes.
+func (j *Join) targets(ctx context.Context) []string {
+	return slices.DeleteFunc(slices.Concat(j.PeerURLs, j.Node.Join), func(url string) bool { return j.network.isAlias(ctx, url) })
+}
+
 // sourceOf asks the routing table, and sends nothing.
 func sourceOf(ctx context.Context, peerURL string) net.IP {
 	conn, err := new(net.Dialer).DialContext(ctx, "udp", strings.TrimPrefix(peerURL, "https://"))

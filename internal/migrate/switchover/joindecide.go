@@ -49,7 +49,7 @@ type Job string
 const (
 	JobKeep    Job = "keep"    // it is a member, perhaps at a new address
 	JobAdd     Job = "add"     // it joins without data
-	JobFound   Job = "found"   // it forms a cluster together with others
+	JobFound   Job = "found"   // it forms a cluster: at once if it has data, or else together with others
 	JobForce   Job = "force"   // it continues without the other members
 	JobRestore Job = "restore" // it starts a cluster from a backup
 	JobResume  Job = "resume"  // it starts a cluster from a single server's data, as after a restore
@@ -110,7 +110,14 @@ func (s situation) isChanging() bool {
 	joining := s.members(func(m clusterspec.Member) bool { return m.Learner && !s.isUp(m) && !s.isHere(m) })
 	joined := s.Serving && len(s.members(s.isOwn)) > 0
 	catchesUp := s.Running && s.isLed() && !joined
-	return s.isLed() != s.answering() || len(joining) > 0 || catchesUp
+	mayBeStarting := s.New && !s.isNode() && s.Doubt != nil // the first node opens its data before it answers
+	return s.isLed() != s.answering() || len(joining) > 0 || catchesUp || mayBeStarting
+}
+
+// leavesPair reports whether the job ends with two nodes that depend on each other.
+func (s situation) leavesPair(job Job) bool {
+	others := s.members(func(m clusterspec.Member) bool { return !s.isHere(m) })
+	return job == JobAdd && len(others) == 1 && s.Settings["witness"] == ""
 }
 
 func (s situation) job() (Job, error) {
@@ -193,7 +200,8 @@ func (s situation) checkLeader() error {
 	return ErrNoCluster.Errorf("no member of a cluster answers. %s", noClusterHint)
 }
 
-const noClusterHint = "Give the address of a running member. If all are lost, use --recover. To start a cluster, use --new"
+const noClusterHint = "Give the address of a running member. If all are lost, use --recover. " +
+	"To start a cluster or grow a single server, run keelson join --new with all addresses on each machine"
 
 func (s situation) errNoMajority() error {
 	down := s.members(func(m clusterspec.Member) bool { return !s.isUp(m) })

@@ -30,7 +30,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	for _, m := range gone {
 		j.add("remove the member "+label(m), func(ctx context.Context) error { return j.peers.Remove(ctx, j.Leader, m.ID) })
 	}
-	keepsData := j.Job == JobKeep || j.Job == JobFound
+	keepsData := j.Job == JobKeep || j.Job == JobFound && !j.grows()
 	takesSeat := j.Job != JobAdd && j.hasMoved() && !j.seated
 	if j.Job != JobForce && j.Node.ForceNewCluster {
 		j.add("turn off "+forceSetting, func(context.Context) error { return j.generate([][2]string{{forceSetting, ""}}) })
@@ -69,6 +69,9 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	case JobAdd:
 		j.planSnapshotDir(settings)
 		return j.planAdd()
+	case JobFound:
+		j.planFound()
+		return nil
 	case JobForce:
 		j.planForce(ctx)
 		return nil
@@ -152,9 +155,13 @@ func (j *Join) planAdd() error {
 // planSnapshotDir creates the cluster's own folder, which a migration has put below k3s's directory on the other machines.
 func (j *Join) planSnapshotDir(settings [][2]string) {
 	dir := cmp.Or((&carried{Settings: settings}).value("snapshot-dir"), j.Setting("snapshot-dir"))
-	if filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), snapshotFolder) && !exists(j.Root+dir) {
+	if j.lacksSnapshotDir(dir) {
 		j.add("create "+dir, func(ctx context.Context) error { return j.makeDirectory(ctx, dir) })
 	}
+}
+
+func (m *Machine) lacksSnapshotDir(dir string) bool {
+	return filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), snapshotFolder) && !exists(m.Root+dir)
 }
 
 func (j *Join) start(ctx context.Context) error {

@@ -45,6 +45,8 @@ type ClusterConfig struct {
 	ClusterSize int
 	// Shared has the flags, by name, that keelson join copies from this node to a new one.
 	Shared map[string]string
+	// Inherit, unless nil, gets the leader's Shared before this node joins at peerURL. The node waits while it fails.
+	Inherit func(peerURL string, shared map[string]string) error
 
 	// Witness is the directory or s3:// URL of the record that is the third vote of two nodes,
 	// or "none" to remove it (--witness). It counts if both nodes have the same.

@@ -35,6 +35,7 @@ const (
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
+	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
@@ -90,7 +91,7 @@ var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, P
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
 	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
-	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
+	return slices.Contains(names, name) || name == Inherited || strings.HasPrefix(name, BeforeRepair)
 }
 
 // State is what the files of a data directory say about it. Without the directory's lock it may be out of date.

@@ -1,0 +1,27 @@
+package migrate
+
+import (
+	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
+)
+
+// LetInherit lets a server finish the work of a keelson join that has run before the cluster existed.
+// The server was started with args and environ, and has loaded flags.
+func LetInherit(flags *cli.DataFlags, args, environ []string) {
+	c := flags.Config
+	if c.ConfigFile == "" || c.Server.DataDir == "" || !generated.Inherits(c.ConfigFile) {
+		return
+	}
+	service := &installed.Service{Args: args, Environ: environ}
+	m := &switchover.Machine{
+		DataDir: c.Server.DataDir, ConfigFile: c.ConfigFile,
+		HasS3Keys:     s3config.HasKeys(environ) || flags.Flags.Changed("snapshot-s3-env-file"),
+		HasSetting:    func(name string) bool { return isChosen(flags, name) },
+		Setting:       func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
+		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
+	}
+	c.Server.Cluster.Inherit = m.Inherit
+}
