@@ -60,7 +60,7 @@ func (r *Report) judgeExposure() {
 func (r *Report) judgeHeartbeat(n *Node) {
 	if n.HeartbeatError != "" {
 		r.warn(CodeHeartbeat, n, "it cannot call its --heartbeat-url: "+n.HeartbeatError+".",
-			"Check that URL and the network. This clears with the next call that succeeds.")
+			"Check the network, and that this is the URL for pings and needs no login. This clears with the next call that succeeds.")
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -23,9 +22,6 @@ import (
 const (
 	timeout      = 25 * time.Second
 	maxRedirects = 5
-
-	// unknownCheck is what Healthchecks answers, with status 200, to a mistyped URL.
-	unknownCheck = "OK (not found)"
 )
 
 // Pinger calls one URL. It is safe for concurrent use.
@@ -76,7 +72,7 @@ func (p *Pinger) Run(ctx context.Context, due <-chan struct{}, log *logrus.Entry
 			return
 		}
 		cause := p.call(ctx)
-		if cause != "" { // a router may have dropped the idle connection
+		if cause != "" && cause != rateLimited { // a router may have dropped the idle connection
 			cause = p.call(ctx)
 		}
 		switch failed := p.Failure() != ""; {
@@ -103,14 +99,10 @@ func (p *Pinger) call(ctx context.Context) string {
 		return describe(err)
 	}
 	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // the call has arrived
-	switch {
-	case resp.StatusCode/100 != 2:
-		return fmt.Sprintf("the service answers %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
-	case string(body) == unknownCheck:
-		return "the service does not know this URL"
-	}
-	return ""
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxBody)) // the call has arrived
+	return answer{
+		status: resp.StatusCode, contentType: resp.Header.Get("Content-Type"), body: string(body), asked: req.URL, reached: resp.Request.URL,
+	}.refusal()
 }
 
 // describe quotes only those errors that cannot repeat the URL.
