@@ -97,17 +97,21 @@ func (r *Report) firstExpiry() string {
 }
 
 func (r *Report) backupAge() string {
+	scope := ""
+	if r.shipper() != nil {
+		scope = " (counts only scheduled snapshots)"
+	}
 	switch b := r.lastBackup(); {
 	case b == nil && r.shipper() != nil:
 		return "see the continuous backup"
 	case b == nil:
 		return r.orUnknown("none is scheduled")
 	case b.Last.IsZero() && b.Future:
-		return "dated after the server's clock"
+		return "dated after the server's clock" + scope
 	case b.Last.IsZero():
-		return "none yet"
+		return "none yet" + scope
 	default:
-		return units.Span(r.Time.Sub(b.Last)) + " ago"
+		return units.Span(r.Time.Sub(b.Last)) + " ago" + scope
 	}
 }
 
@@ -133,11 +137,23 @@ func (n *Node) Condition() string {
 	return n.State
 }
 
+// defaultName is the name of a server without --name.
+const defaultName = "default"
+
+// inSentence marks a label that would not read as a name.
+func inSentence(label string) string {
+	if label == defaultName {
+		return `the server "` + label + `"`
+	}
+	return label
+}
+
 // Text returns a judged report for a terminal.
 func (r *Report) Text() string {
 	var b strings.Builder
 	if via := r.Node(r.Via); via != nil {
-		fmt.Fprintf(&b, "%s, as seen from %s\n\n", printable.Line(strings.TrimSpace(cmp.Or(r.Datastore, "server")+" "+r.ClusterID)), printable.Line(via.Label()))
+		store := strings.TrimSpace(cmp.Or(r.Datastore, "server") + " " + r.ClusterID)
+		fmt.Fprintf(&b, "%s, as seen from %s\n\n", printable.Line(store), printable.Line(inSentence(via.Label())))
 	}
 	rows := [][]string{{"NAME", "ROLE", "STATE", "LAG", "VERSION", "SIZE", "FREE DISK"}}
 	for _, n := range r.Nodes {
@@ -164,6 +180,9 @@ func (r *Report) Text() string {
 		b.WriteString("\n" + Table(rows))
 	}
 	for _, note := range r.Notes {
+		if rest, ok := strings.CutPrefix(note, warningFrom+defaultName+":"); ok { // the JSON keeps its wording
+			note = warningFrom + inSentence(defaultName) + ":" + rest
+		}
 		fmt.Fprintf(&b, "\nNote: %s\n", printable.Line(note))
 	}
 	fmt.Fprintf(&b, "\n%s\n", r.Conclusion())

@@ -114,7 +114,8 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	listVar(f, &s.InitialAdvertisePeerURLs, "initial-advertise-peer-urls", "`URLs` at which the other nodes reach this node (default: this node's entry in --initial-cluster)")
 	listVar(f, &s.ListenPeerURLs, "listen-peer-urls", "`URLs` to listen on for the other nodes; setting this flag makes the server a cluster node (default: the advertised peer URLs)")
 	f.StringVar(&s.WALDir, walDirFlag, "", "separate `directory` for the Raft log, for example on a faster disk (default: the log's current location, or the data directory on a new node)")
-	f.Var((*millisecondsValue)(&s.HeartbeatInterval), "heartbeat-interval", "`milliseconds` between the leader's heartbeats")
+	f.Var((*millisecondsValue)(&s.HeartbeatInterval), "heartbeat-interval",
+		"`milliseconds` between the leader's heartbeats to the other nodes; unrelated to --heartbeat-url")
 	f.Var((*millisecondsValue)(&s.ElectionTimeout), "election-timeout", "`milliseconds` that a node waits for a heartbeat before it starts an election")
 	f.Uint64Var(&s.SnapshotCount, "snapshot-count", s.SnapshotCount, "trim the Raft log after this `number` of new entries; only entries that are already in the database are dropped")
 	f.DurationVar(&s.CorruptCheckTime, "corrupt-check-time", s.CorruptCheckTime, "`time` between corruption checks, in which the leader compares the data of all nodes; 0 disables the checks")
@@ -192,7 +193,7 @@ func (c *Config) diagnosticFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.Server.WarningUnaryRequestDuration, "warning-unary-request-duration", c.Server.WarningUnaryRequestDuration, "log a request that takes longer than this `time`; 0 disables this logging")
 	f.Var((*metricsValue)(&c.Server.ExtensiveMetrics), "metrics", "`detail` of the metrics: basic, or extensive to add a latency histogram per method")
 	f.StringVar(&c.Server.HeartbeatURL, "heartbeat-url", "", "secret `URL` to call every minute while keelson finds no problem, "+
-		"so that a service such as Healthchecks or Uptime Kuma alerts you when the calls stop")
+		"so that a service such as Healthchecks or Uptime Kuma alerts you when the calls stop; unrelated to --heartbeat-interval")
 	f.BoolVar(&c.Server.EnablePprof, "enable-pprof", false, "serve /debug/pprof/ on the client and metrics URLs")
 	t := &c.Server.Tracing
 	f.BoolVar(&t.Enable, "enable-distributed-tracing", false, "send traces of requests to an OpenTelemetry collector")
