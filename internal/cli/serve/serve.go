@@ -26,6 +26,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
@@ -135,6 +136,7 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 		return fail(log, err, "keelson had to stop")
 	}
 	log.Info("stopped")
+	notify(log, "STATUS=stopped")
 	return nil
 }
 
@@ -168,6 +170,8 @@ func logStart(log *logrus.Entry, s *embed.Config) {
 
 func fail(log *logrus.Entry, err error, what string) error {
 	log.WithError(err).Error(what)
+	notify(log, "STATUS=failed: "+printable.Line(err.Error())) // systemd keeps showing the last status
+	notifications.Flush()
 	return &cli.LoggedError{Err: err}
 }
 
