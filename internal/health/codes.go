@@ -58,6 +58,7 @@ const (
 
 	CodeDown         Code = "down"
 	CodeNotServing   Code = "not-serving"
+	CodeCrashLoop    Code = "crash-loop"
 	CodeJob          Code = "job"
 	CodeWriteStalled Code = "write-stalled"
 	CodeStandby      Code = "standby"
@@ -158,7 +159,7 @@ var codeTable = []struct {
 	{"The command", []meaning{
 		{
 			CodeEndpoint, problem, "A server in `--endpoints` does not answer.",
-			"Start the server, or correct `--endpoints` and the TLS flags. On the server's machine, the message includes why it has not started.",
+			"Start the server, or correct `--endpoints` and the TLS flags. On the server's machine, the message has the cause.",
 			"troubleshooting.md#keelson-does-not-start",
 		},
 		{
@@ -190,6 +191,10 @@ var codeTable = []struct {
 		{
 			CodeNotServing, problem, "A single server answers, but cannot serve current data.",
 			"Fix the cause that its log names.", "troubleshooting.md",
+		},
+		{
+			CodeCrashLoop, problem, "A server keeps crashing soon after it starts.",
+			"Fix the cause that the message or the server's log names. If there is none, check its memory limit.", "monitoring.md#crash-loops",
 		},
 		{
 			CodeJob, problem, "A background job keeps failing.",

@@ -144,6 +144,8 @@ type Node struct {
 
 	HeartbeatError string `json:"heartbeat_error,omitempty"` // of the latest call of its --heartbeat-url; hidden from tenants
 
+	CrashLoop *CrashLoop `json:"crash_loop,omitempty"`
+
 	Progress Progress `json:"progress,omitzero"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size

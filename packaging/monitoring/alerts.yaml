@@ -12,6 +12,14 @@ groups:
           summary: "keelson on {{ $labels.instance }} does not answer"
           runbook: "Run `systemctl status keelson` there. `journalctl -u keelson` ends with the reason."
 
+      # A server that keeps crashing misses scrapes, and Kubernetes waits up to 5 minutes before it restarts one.
+      - alert: KeelsonCrashLoop
+        expr: max_over_time(keelson_crash_loop_runs[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} has crashed {{ $value }} times in a row, each time soon after its start"
+          runbook: "Run `keelson status`, and read `journalctl -u keelson`. If neither names a cause, look for a memory limit (`journalctl -k`), a failing liveness probe or power cuts. See docs/monitoring.md."
+
       - alert: KeelsonNoLeader
         expr: (etcd_server_has_leader and on (job, instance) keelson_build_info) == 0
         for: 1m
@@ -218,7 +226,7 @@ groups:
 
       # The remaining findings: the excluded codes have their own alerts above.
       - alert: KeelsonProblem
-        expr: keelson_findings{level="problem", code!~"no-leader|no-majority|alone|witness|no-witness|quota|user-quota|no-space|corrupt|damage|disk-full|disk-low|job|backup|protection|backup-unconfirmed|restored|restored-foreign|interim-data|continuous-backup|certificate"} > 0
+        expr: keelson_findings{level="problem", code!~"crash-loop|no-leader|no-majority|alone|witness|no-witness|quota|user-quota|no-space|corrupt|damage|disk-full|disk-low|job|backup|protection|backup-unconfirmed|restored|restored-foreign|interim-data|continuous-backup|certificate"} > 0
         for: 10m
         labels: {severity: critical}
         annotations:

@@ -43,6 +43,7 @@ type Server struct {
 	api       *server.Server
 	reporter  *health.Reporter
 	monitor   *health.Monitor
+	run       *startup.Run
 	registry  *prometheus.Registry
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
@@ -108,6 +109,7 @@ func launch(ctx context.Context, cfg Config) (*Server, error) {
 		s.traces.stop()
 		return nil, err
 	}
+	s.beginRun()
 	s.serve()
 	s.logWarnings()
 	if s.backend.node == nil {
@@ -218,6 +220,7 @@ func (s *Server) supervise(ctx context.Context) {
 	case err = <-s.failed:
 		s.log.WithError(err).Error("stopping after a failure")
 	}
+	s.run.End(err) // first, because a supervisor may kill a slow shutdown
 	stopErr := s.shutdown()
 	if err != nil && !errors.Is(stopErr, err) {
 		stopErr = errors.Join(err, stopErr)

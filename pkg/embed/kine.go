@@ -90,6 +90,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, errors.Join(err, kine.Close())
 	}
 	if err := takeover.Retry(ctx, log, func() error { return kine.Confirm(ctx) }); err != nil {
+		s.run.End(nil) // a failed start is no crash
 		return nil, errors.Join(err, s.shutdown(), kine.Close())
 	}
 	s.untilShutdown(jobs.Fallible(jobs.KineWatch, func(ctx context.Context) error { return takeover.Watch(ctx, log, kine) }))

@@ -56,6 +56,7 @@ func (s *Server) describeProtection(n *health.Node) {
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.Purge = s.backend.newest().purger.Describe()
 	n.Origin = s.set.backups.Origin()
+	n.CrashLoop = s.crashLoop()
 	if s.set.pinger != nil {
 		n.HeartbeatError = s.set.pinger.Failure()
 	}

@@ -21,6 +21,7 @@ func (s *Server) tasks() []jobs.Task {
 		jobs.Loop(jobs.SharedFacts, s.followRetention).If(isNode || isInstance),
 		jobs.Loop(jobs.SelfCheck, s.warnOfPeers).If(isNode),
 		jobs.Loop(jobs.SelfCheck, func(ctx context.Context) { s.monitor.Run(ctx, s.log) }),
+		jobs.Loop(jobs.CrashCount, s.run.Age),
 		jobs.Loop(jobs.Heartbeat, func(ctx context.Context) { s.set.pinger.Run(ctx, s.monitor.Beats, s.log) }).If(s.set.pinger != nil),
 	}
 }

@@ -22,6 +22,20 @@ tests:
           - {labels: 'ALERTS{alertname="KeelsonDown", alertstate="firing", severity="critical", job="kube-etcd", instance="a"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonNoLeader", alertstate="firing", severity="critical", job="kube-etcd", instance="b"}', value: 1}
 
+  - name: a crash loop that misses most scrapes and then ends, and a single power cut
+    interval: 1m
+    input_series:
+      - {series: 'up{job="keelson", instance="a"}', values: '1 1 0 0 0 1 0 0 0 1x16'}
+      - {series: 'keelson_crash_loop_runs{job="keelson", instance="a"}', values: '0 3 stale _ _ 5 stale _ _ 7 7 0x14'}
+      - {series: 'up{job="keelson", instance="b"}', values: '1 1 0 0 1x21'}
+      - {series: 'keelson_crash_loop_runs{job="keelson", instance="b"}', values: '0 0 stale _ 0x21'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeelsonCrashLoop", alertstate="firing", severity="critical", job="keelson", instance="a"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 21m}
+
   - name: a node that runs alone, one that did so during a restart, and one without its witness
     interval: 1m
     input_series:

@@ -64,6 +64,7 @@ const (
 	Checkpoint     Job = "checkpoint"
 	Compaction     Job = "compaction"
 	Connections    Job = "connections"
+	CrashCount     Job = "crash_count"
 	Follow         Job = "follow"
 	HistoryCleanup Job = "history_cleanup"
 	LeaderWatch    Job = "leader_watch"
@@ -282,6 +283,7 @@ var unnoticed = []Row{
 	{Job: SharedFacts, Trigger: "2 s to 5 min", Changes: "the status table; the record of backup and history settings"},
 	{Job: BackupWatch, Trigger: "1 s to 15 min"},
 	{Job: SelfCheck, Trigger: "30 s"},
+	{Job: CrashCount, Trigger: "1, 2, 4 and 10 min after the start", Changes: "the record of short runs"},
 	{Job: Memory, Trigger: "1 s", Changes: "the garbage collector's target", Switch: "`GOGC`"},
 	{Job: Serve, Trigger: "a connection"},
 	{Job: Supervise, Trigger: "a failure; a signal", Changes: "ends the generation, or stops the server"},

@@ -19,13 +19,17 @@ import (
 // serviceUser runs the packaged service.
 const serviceUser = "keelson"
 
+func sharedMemory() string {
+	const dir = "/dev/shm" // unlike /tmp, the service shares it with commands
+	if _, err := os.Stat(dir); err != nil {
+		return os.TempDir()
+	}
+	return dir
+}
+
 // prefix begins the paths of a user's notes.
 func prefix(uid int) string {
-	dir := "/dev/shm" // unlike /tmp, the service shares it with commands
-	if _, err := os.Stat(dir); err != nil {
-		dir = os.TempDir()
-	}
-	return filepath.Join(dir, fmt.Sprintf(".keelson-startup-%d-", uid))
+	return filepath.Join(sharedMemory(), fmt.Sprintf(".keelson-startup-%d-", uid))
 }
 
 func pathOf(uid int, u endpoint.URL) string {
@@ -64,8 +68,13 @@ func claim(url string) *os.File {
 	if err != nil || strings.HasSuffix(u.Address, ":0") {
 		return nil
 	}
+	return lock(pathOf(os.Geteuid(), u))
+}
+
+// lock opens or creates a file of this user, and locks it. It returns nil if that fails.
+func lock(path string) *os.File {
 	for range 3 { // a reader holds the lock for a moment
-		f, _ := open(pathOf(os.Geteuid(), u), os.O_RDWR|os.O_CREATE, os.Geteuid())
+		f, _ := open(path, os.O_RDWR|os.O_CREATE, os.Geteuid())
 		if f == nil || syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == nil {
 			return f
 		}
@@ -119,12 +128,12 @@ func listenersFor(url string) []endpoint.URL {
 	return []endpoint.URL{u, {Scheme: u.Scheme, Address: ":" + port}}
 }
 
-// removeExpired keeps the notes of servers with ever new addresses from piling up.
-func removeExpired() {
-	paths, _ := filepath.Glob(prefix(os.Geteuid()) + "*")
+// removeExpired keeps the files of servers with ever new addresses from piling up.
+func removeExpired(prefix string, age time.Duration) {
+	paths, _ := filepath.Glob(prefix + "*")
 	for _, path := range paths {
 		f, written := open(path, os.O_RDONLY, os.Geteuid())
-		if f != nil && time.Since(written) > failureTime && !isLocked(f) {
+		if f != nil && time.Since(written) > age && !isLocked(f) {
 			_ = os.Remove(path)
 		}
 		_ = f.Close() // may be nil

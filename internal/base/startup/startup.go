@@ -4,6 +4,8 @@
 // what the start waits for, or why the process has exited. Notes are in shared memory, because a full
 // or missing disk is a common reason, and so that none survives a reboot. A server that cannot
 // write its notes runs without them.
+//
+// A Run tells a server whether its own earlier runs were a crash loop.
 package startup
 
 import (
@@ -120,7 +122,7 @@ func (n *Note) End(failure error) {
 		_ = f.Close()
 	}
 	n.files = nil
-	removeExpired()
+	removeExpired(prefix(os.Geteuid()), failureTime)
 }
 
 func (n *Note) write() {

@@ -26,6 +26,7 @@ const (
 	Lineage    = "lineage"             // where the data comes from: see package lineage
 	Purges     = "purges"              // the purges of the data: see package ledger
 	Repair     = "repair.partial"      // the copies of a running repair
+	Crashes    = "crashes"             // counts short runs until a clean stop; overwritten in place: see startup.Run
 )
 
 // A restore leaves these alone.
@@ -91,7 +92,7 @@ var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, P
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
 	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
-	return slices.Contains(names, name) || name == Inherited || strings.HasPrefix(name, BeforeRepair)
+	return slices.Contains(names, name) || name == Inherited || name == Crashes || strings.HasPrefix(name, BeforeRepair)
 }
 
 // State is what the files of a data directory say about it. Without the directory's lock it may be out of date.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -253,7 +254,7 @@ func (im *Importer) complete(head eventlog.Head) error {
 // data.
 func (im *Importer) install() error {
 	dir := filepath.Dir(im.path)
-	stale := []string{filepath.Join(dir, NameFile)}
+	stale := []string{filepath.Join(dir, NameFile), filepath.Join(dir, layout.Crashes)}
 	if !im.opt.Replace { // else the old database still needs them
 		stale = append(stale, im.path+"-shm", im.path+"-journal", im.path+journalSuffix)
 	}
