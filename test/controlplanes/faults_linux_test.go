@@ -60,6 +60,7 @@ func TestKills(t *testing.T) {
 				on = r.nodes[0].stores()
 				l.check(on)
 				if on == "keelson" {
+					r.endCrashLoops()
 					r.awaitHealth() // earlier attempts must not block the backup
 				}
 			}
@@ -69,6 +70,15 @@ func TestKills(t *testing.T) {
 		r.reboot()
 		l.check(on)
 	})
+}
+
+// endCrashLoops restarts the servers that were killed several times in a row, whose status would take minutes to clear.
+func (r *rig) endCrashLoops() {
+	for _, n := range r.nodes {
+		if out, _ := n.try(status); strings.Contains(out, n.name+" keeps crashing") {
+			n.run("systemctl restart keelson")
+		}
+	}
 }
 
 // TestLateVoter loses cp3 after its vote, so it must learn the outcome when it returns. cp2 votes last.

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // crash kills the server, and starts it again.
@@ -37,6 +38,26 @@ func TestCrashLoopIsProblem(t *testing.T) {
 			s.Stop(syscall.SIGTERM)
 		})
 	}
+}
+
+func TestCrashLoopOfAnotherNode(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	pair := clitest.StartPair(t)
+	for range 3 {
+		pair.Crash(1)
+	}
+	clitest.Settles(t, clitest.ExitFailed, "status -o=json --endpoints="+pair.Endpoint(0), `"code": "crash-loop", "node": "n1"`)
+}
+
+func TestCrashLoopOfAnotherInstance(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	database := "--datastore=" + pgtest.ForTest(t).URL("postgres")
+	sound, looping := clitest.NewServer(t, database, "--name=sound"), clitest.NewServer(t, database, "--name=looping")
+	crash(t, looping, 3, database, "--name=looping")
+	clitest.Settles(t, clitest.ExitFailed, sound.Status+" -o=json", `"code": "crash-loop", "node": "looping@`)
+	looping.Stop(syscall.SIGTERM)
 }
 
 func TestRestoreEndsCrashLoop(t *testing.T) {

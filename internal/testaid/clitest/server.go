@@ -87,6 +87,14 @@ func (p *Pair) Stop(i int) {
 	p.nodes[i].Ends()
 }
 
+// Crash kills node i, and waits until it is ready again.
+func (p *Pair) Crash(i int) {
+	p.nodes[i].Signal(syscall.SIGKILL)
+	p.nodes[i].Ends()
+	p.Start(i)
+	p.nodes[i].Says(Ready)
+}
+
 // StartPair returns when both nodes are ready.
 func StartPair(t *testing.T) *Pair {
 	p := &Pair{t: t, Dir: testaid.ShortDir(t)}
