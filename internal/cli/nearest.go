@@ -6,11 +6,13 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
@@ -23,21 +25,36 @@ const (
 // PackagedServer is the address of the packaged service; see packaging/keelson.yaml.
 const PackagedServer = "unix:///run/keelson/keelson.sock"
 
-// NearestServer returns the default server: packaged if its socket exists, unless keelson answers at
-// usual. An etcd often listens there during a migration. c provides the TLS settings.
+// NearestServer returns the default server: packaged if its socket exists, unless keelson answers at usual and may be
+// the service. An etcd often listens there during a migration. c provides the TLS settings.
 func NearestServer(ctx context.Context, c remote.Config, usual, packaged string) string {
-	if !socketExists(packaged) {
-		if _, err := os.Stat(packagedSettings); err == nil && refuses(ctx, usual) {
-			return packaged // so that errors name the stopped service
-		}
-		return usual
-	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if probe.IsKeelson(ctx, c, usual) {
-		return usual
+	if socketExists(packaged) {
+		if !excludesUsual(usual, packaged) && probe.IsKeelson(ctx, c, usual) {
+			return usual
+		}
+		return packaged
 	}
-	return packaged
+	if _, err := os.Stat(packagedSettings); err == nil && refuses(ctx, usual) {
+		return packaged // so that errors name the stopped service
+	}
+	if excludesUsual(usual, packaged) && probe.IsKeelson(ctx, c, usual) {
+		return packaged
+	}
+	return usual
+}
+
+// excludesUsual reports whether the installed service is in use, and listens at packaged but not on the port of usual.
+// A keelson there is then another server, such as one that was started by mistake.
+func excludesUsual(usual, packaged string) bool {
+	service, server := installedServer()
+	if service == nil || !slices.Contains(server.ListenClientURLs, packaged) {
+		return false
+	}
+	hasPort := func(url string) bool { return strings.HasSuffix(url, usual[strings.LastIndex(usual, ":"):]) }
+	inUse := socketExists(packaged) || layout.Inspect(server.DataDir).Database
+	return inUse && !slices.ContainsFunc(server.ListenClientURLs, hasPort)
 }
 
 // ServiceRuns reports whether the packaged service has its socket.

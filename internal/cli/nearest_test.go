@@ -2,21 +2,25 @@ package cli
 
 import (
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
-// TestNearestServer: only keelson at the usual address comes before the packaged service.
+// TestNearestServer: only a keelson at the usual address that may be the packaged service comes before its socket.
 func TestNearestServer(t *testing.T) {
 	serve := func(metrics string, options ...grpc.ServerOption) string {
 		rpc := grpc.NewServer(options...)
@@ -58,6 +62,22 @@ func TestNearestServer(t *testing.T) {
 	is("beside an older keelson", older, older)
 	is("without a scheme", strings.TrimPrefix(older, "http://"), strings.TrimPrefix(older, "http://"))
 	is("beside a keelson that requires a login", locked, locked)
+
+	data := t.TempDir()
+	defer func(root fs.FS) { installed.Root = root }(installed.Root)
+	install := func(urls string) {
+		unit := "ExecStart=keelson --data-dir=" + data + " --listen-client-urls=" + urls
+		installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte(unit)}}
+	}
+	install(packaged + "," + older)
+	is("the service's own port", older, older)
+	install(packaged)
+	is("beside a stray server", older, packaged)
+	testaid.Must(t, os.Remove(socket))
+	is("a service that has never run", older, older)
+	testaid.Must(t, os.WriteFile(filepath.Join(data, layout.Database), nil, 0o600))
+	is("a stopped service beside a stray server", older, packaged)
+	is("a stopped service beside etcd", etcd, etcd)
 }
 
 // TestPackagedServer: the packages' settings have the socket that commands look for.

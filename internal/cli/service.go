@@ -46,29 +46,59 @@ func (d *DataFlags) FindService(environ []string) (*installed.Service, []string,
 	case file != "" && file != its.Config.ConfigFile, dir != "" && dir != filepath.Clean(server.DataDir),
 		datastore != "" && datastore != cmp.Or(server.Datastore, "sqlite"):
 		return nil, environ, nil
-	case err == nil && !filepath.IsAbs(server.DataDir) && !strings.Contains(server.Datastore, "://"):
+	case err == nil && !hasFixedData(server):
 		err = errors.New("its data directory is not an absolute path")
 	}
 	return service, append(merged, environ...), err
 }
 
-// ExistingLocation is Location for data that must exist. If nothing selects it, and the working directory has
-// no default data directory, it is the data of the installed service.
+// ExistingLocation is Location for data that must exist. Unless the user selects other data, it is that of the installed
+// service. A default data directory in the working directory does not count, because any stray start leaves one.
 func (d *DataFlags) ExistingLocation(cmd *cobra.Command, environ []string) (Location, error) {
 	name := d.Config.Server.Name
 	if !d.Flags.Changed("name") {
-		name = cmp.Or(LookupEnviron(environ, config.EnvPrefix+"NAME"), LookupEnviron(environ, config.EtcdEnvPrefix+"NAME"), embed.DefaultName)
+		name = cmp.Or(LookupEnviron(environ, config.EnvPrefix+"NAME"), LookupEnviron(environ, config.EtcdEnvPrefix+"NAME"))
 	}
-	if d.Changed() || !layout.Lacks(".", name+".keelson") {
+	if d.Changed() || name != "" && !layout.Lacks(".", name+".keelson") {
 		return d.Location(cmd, environ)
 	}
 	service, environ, _ := d.FindService(environ) // Location reports unusable settings
-	if service != nil {
-		if err := ExportVariables(service); err != nil {
-			return Location{}, err
-		}
+	if service == nil {
+		return d.Location(cmd, environ)
 	}
-	return d.Location(cmd, environ)
+	if err := ExportVariables(service); err != nil {
+		return Location{}, err
+	}
+	at, err := d.Location(cmd, environ)
+	if err == nil && !hasFixedData(d.Config.Server) {
+		return Location{}, config.Usagef("cannot tell where the installed service has its data: name it with --data-dir or --datastore")
+	}
+	return at, err
+}
+
+// hasFixedData reports whether the data of a server is the same in any working directory.
+func hasFixedData(server embed.Config) bool {
+	return filepath.IsAbs(server.DataDir) || strings.Contains(server.Datastore, "://")
+}
+
+// installedServer returns the main service and its settings, or nil. Any user may read the package's configuration file.
+func installedServer() (*installed.Service, embed.Config) {
+	d := NewDataFlags()
+	service, environ, _ := d.FindService(nil) // its variables may be only for root
+	if service == nil || d.Config.Read(d.Flags, environ) != nil || !hasFixedData(d.Config.Server) {
+		return nil, embed.Config{}
+	}
+	return service, d.Config.Server
+}
+
+// ShadowedService returns the installed service if nothing in these loaded settings selects the data. A command would then
+// create a store in the working directory, which the user may take for the service's.
+func (d *DataFlags) ShadowedService() *installed.Service {
+	if d.Changed() || d.Flags.Changed("name") || d.Config.ConfigFile != "" {
+		return nil
+	}
+	service, _ := installedServer()
+	return service
 }
 
 // ExportVariables sets the variables of a service in this process, where the clients of S3 and the databases read them.

@@ -90,6 +90,18 @@ func report(err error, stderr io.Writer) int {
 	return exitFailed
 }
 
+// refuseStrayServer keeps someone who types keelson to see its commands from starting a second server beside the service.
+func refuseStrayServer(settings *cli.DataFlags) error {
+	if settings.Flags.NFlag() > 0 {
+		return nil
+	}
+	if service := settings.ShadowedService(); service != nil {
+		return config.Usagef("this machine has the keelson service, which starts with %s. "+
+			"keelson --help lists the commands. To run a second server, add --data-dir", service.Command("start"))
+	}
+	return nil
+}
+
 // New returns the command, for generating documentation.
 func New() *cobra.Command { return newRoot(nil, nil) }
 
@@ -132,7 +144,11 @@ func newRoot(args, environ []string) *cobra.Command {
 			if typedHeartbeat {
 				c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
 			}
-			migrate.LetInherit(&cli.DataFlags{Config: c, Flags: cmd.Flags()}, args, environ)
+			settings := &cli.DataFlags{Config: c, Flags: cmd.Flags()}
+			if err := refuseStrayServer(settings); err != nil {
+				return err
+			}
+			migrate.LetInherit(settings, args, environ)
 			return serve.Run(cmd.Context(), c)
 		},
 	}

@@ -251,8 +251,11 @@ func TestRestoreInstalledService(t *testing.T) {
 	shows(t, clitest.ExitOK, "verify offline.db data -o json", `"count": 0`)
 	shows(t, clitest.ExitOK, "snapshot restore --name=b "+file, "b.keelson")
 	shows(t, clitest.ExitOK, "repair --name=b --bump-revision=10", "b.keelson")
-	shows(t, clitest.ExitOK, "snapshot restore "+file, "run keelson restore")
-	shows(t, clitest.ExitOK, "check", "default.keelson")
+	shows(t, clitest.ExitUsage, "snapshot restore "+file, "run keelson restore")
+	shows(t, clitest.ExitUsage, "", "systemctl start keelson")
+	shows(t, clitest.ExitOK, "snapshot restore --data-dir=default.keelson "+file)
+	shows(t, clitest.ExitOK, "check", s.dir+"/data")
+	shows(t, clitest.ExitOK, "snapshot save beside.db --offline", s.dir+"/data")
 	shows(t, clitest.ExitOK, "restore --yes --data-dir=data", "systemctl start keelson")
 	if os.Getenv("AWS_REGION") != "moon" {
 		t.Error("the S3 client lacks the variables of the unit")

@@ -55,6 +55,10 @@ func newRestore(environ []string) *cobra.Command {
 			if err := r.parse(cmd, to); err != nil { // usage errors come before the backup is read
 				return err
 			}
+			if !r.DryRun && r.data.ShadowedService() != nil {
+				return config.Usagef("to restore the installed service, run keelson restore %s. To restore elsewhere, add --data-dir",
+					shellquote.Word(args[0]))
+			}
 			if service, _ := installed.Find(""); service != nil && !r.data.Changed() && !r.DryRun {
 				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Word(args[0]))
 			}
