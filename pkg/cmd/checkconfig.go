@@ -44,7 +44,7 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	s := &c.Server
 	err := errors.Join(
 		cli.CheckAddresses(slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
-		checkSecrets(s), checkAccounts(s), checkSameData(cmd, c, environ))
+		checkSecrets(s), checkAccounts(s), checkAccess(cmd, c, service), checkSameData(cmd, c, environ))
 	if err != nil {
 		return config.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}

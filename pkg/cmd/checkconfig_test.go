@@ -2,6 +2,7 @@ package cmd_test
 
 import (
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -61,4 +62,37 @@ func TestCheckConfig(t *testing.T) {
 	testaid.Must(t, os.Remove(generated.Path(file)))
 	check(template, 2, "belongs to a cluster node")
 	check(merged, 0, "is valid")
+}
+
+// TestCheckConfigAsServiceUser is not parallel, since it replaces installed.Root.
+func TestCheckConfigAsServiceUser(t *testing.T) {
+	if _, err := user.Lookup("nobody"); err != nil || os.Geteuid() != 0 {
+		t.Skip("needs root, and the user nobody")
+	}
+	dir := testaid.ShortDir(t)
+	testaid.Must(t, os.Chmod(dir, 0o755))
+	file, secret := dir+"/keelson.yaml", dir+"/secret"
+	testaid.Must(t, os.WriteFile(secret, []byte(jointoken.New()), 0o600))
+	testaid.Must(t, os.Mkdir(dir+"/roots", 0o700))
+	machine := installed.Root
+	t.Cleanup(func() { installed.Root = machine })
+	check := func(unit, settings string, code int, want string) {
+		t.Helper()
+		unit += "\nUser=nobody\nExecStart=keelson --config-file=" + file
+		installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte(unit)}}
+		testaid.Must(t, os.WriteFile(file, []byte(settings), 0o600))
+		testaid.Must(t, os.Chmod(file, 0o644))
+		if out, said, got := clitest.Run(t, nil, "--check-config", file); got != code || !testaid.Shows(t, out+said, want) {
+			t.Errorf("%s\ngot %d, want %d and %q in: %s", settings, got, code, want, out+said)
+		}
+	}
+	data := "data-dir: " + dir + "/data\n"
+	node := data + "listen-peer-urls: unixs://" + dir + "/peer\ntoken-file: " + secret
+	check("", node, 2, "cannot read "+secret)
+	check("", data+"datastore: postgres://k@127.0.0.1/k?password_file="+secret, 2, "cannot read "+secret)
+	check("", "data-dir: "+dir+"/roots", 2, "cannot write to")
+	check("", data+"continuous-backup: "+dir+"/roots", 0, "cannot write to")
+	testaid.Must(t, os.Chown(secret, 0, 4321))
+	testaid.Must(t, os.Chmod(secret, 0o640))
+	check("SupplementaryGroups=4321", node, 0, "is valid")
 }

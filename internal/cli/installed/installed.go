@@ -19,6 +19,7 @@ import (
 type Service struct {
 	Name          string // keelson, or keelson@INSTANCE
 	User          string
+	Groups        []string // of the unit, besides those of the user
 	Args, Environ []string
 	Systemd       bool
 }
@@ -77,6 +78,7 @@ func Find(configFile string) (*Service, error) {
 	for _, name := range unit["User"] {
 		s.User = name
 	}
+	s.Groups = words(strings.Join(slices.Concat(unit["Group"], unit["SupplementaryGroups"]), " "))
 	if start := words(variable.ReplaceAllStringFunc(strings.Join(unit["ExecStart"], " "), s.expand)); len(start) > 0 {
 		s.Args = start[1:]
 	} else if _, missing := fs.Stat(Root, packagedConfig[1:]); errors.Is(missing, fs.ErrNotExist) {
