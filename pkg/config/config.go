@@ -43,6 +43,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/userpath"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -127,6 +128,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 		return err
 	}
 	c.zeroIsOff()
+	c.ignoreWaived()
 	c.Server.DiscardHistory = fs.Changed("history-retention") && c.Server.HistoryRetention == 0
 	// embed would use the default, although 0 suggests "at once" or "forever".
 	for _, name := range []string{"continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention"} {
@@ -328,4 +330,26 @@ func (c *Config) findWaived(fs *pflag.FlagSet) {
 			c.Server.Waived = append(c.Server.Waived, f.Name)
 		}
 	}
+}
+
+// ignoreWaived lets none turn a backup off although the settings that serve it remain, as the package's do.
+// Commands that only read the settings still find the old backups.
+func (c *Config) ignoreWaived() {
+	b, waived := &c.Server.Backup, c.Server.Waived
+	if slices.Contains(waived, string(protection.Snapshots)) {
+		b.Dir, b.Retention = "", embed.DefaultConfig().Backup.Retention
+	} else if !slices.Contains(waived, string(protection.Continuous)) {
+		return
+	}
+	if !objstore.IsS3(b.Dir) && !objstore.IsS3(b.Continuous) && c.Server.Cluster.Witness == "" {
+		b.S3Endpoint, b.S3Region, b.S3CAFile, b.S3SSE, b.S3EnvFile = "", "", "", "", ""
+		b.S3PathStyle, b.S3HostStyle = false, false
+	}
+	if b.Schedule != "" || b.Continuous != "" {
+		return
+	}
+	if b.RestoreIfEmpty {
+		c.warnf("all backups are turned off, so --restore-if-empty has no effect: a server that loses its data starts empty")
+	}
+	b.RestoreIfEmpty, b.EncryptTo = false, ""
 }

@@ -27,6 +27,10 @@ func TestPackagedFile(t *testing.T) {
 		}
 	}
 	load(t, text)
+	off := strings.Replace(text, `"@daily"`, "none", 1)
+	load(t, off)
+	load(t, off+"snapshot-retention: 30d\ncontinuous-backup: "+dir)
+	load(t, text+"continuous-backup: none\nsnapshot-s3-region: moon")
 	setting := regexp.MustCompile(`(?m)^#(([a-z0-9-]+):.*)`)
 	tried := 0
 	for paragraph := range strings.SplitSeq(text, "\n\n") {
