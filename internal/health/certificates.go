@@ -41,6 +41,14 @@ func (r *Report) judgeClients(n *Node) {
 	}
 }
 
+func (r *Report) judgeLockout(n *Node) {
+	if n.LockedOut {
+		r.add(CodeLockedOut, n, n.Label()+" refuses a kube-apiserver that has no user or lacks rights, so its Kubernetes API is down.",
+			"Run etcdctl auth disable as the user root. kube-apiserver cannot send a password, so it needs a client certificate "+
+				"before authentication is turned on: see docs/auth.md.")
+	}
+}
+
 // addLogin reports a database that would refuse the next connection.
 func addLogin(ctx context.Context, r *Report, self *Node, roster driver.Roster) {
 	ctx, cancel := share(ctx, 0.5)

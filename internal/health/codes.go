@@ -118,6 +118,7 @@ const (
 	CodeFiles              Code = "files"
 	CodeClientCertificate  Code = "client-certificate"
 	CodeClientRefused      Code = "client-refused"
+	CodeLockedOut          Code = "locked-out"
 
 	CodeUnprotected       Code = "unprotected"
 	CodeProtection        Code = "protection"
@@ -429,6 +430,10 @@ var codeTable = []struct {
 		{
 			CodeClientRefused, warning, "A connected client will be refused when it reconnects.",
 			"Give it a new certificate, and restart it.", "tls.md",
+		},
+		{
+			CodeLockedOut, problem, "Authentication refuses a kube-apiserver, so its Kubernetes API is down.",
+			"Turn authentication off, or give kube-apiserver the client certificate of a user with rights.", "auth.md",
 		},
 	}},
 	{"Backups", []meaning{

@@ -50,6 +50,7 @@ func (r *Report) Judge() {
 		r.judgeLazySync(&r.Nodes[i])
 		r.judgeHeartbeat(&r.Nodes[i])
 		r.judgeClients(&r.Nodes[i])
+		r.judgeLockout(&r.Nodes[i])
 	}
 	r.judgeClocks()
 	r.judgeSpace()

@@ -113,6 +113,7 @@ func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
 		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys = "", nil
+		r.Nodes[i].LockedOut = false
 		if n.CrashLoop != nil {
 			n.CrashLoop.Failure = ""
 		}

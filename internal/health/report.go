@@ -116,6 +116,7 @@ type Node struct {
 
 	ExpiringClient *ClientCertificate `json:"expiring_client,omitempty"` // the first to expire; hidden from tenants
 	RefusedClient  *ClientCertificate `json:"refused_client,omitempty"`  // it could not connect again; hidden from tenants
+	LockedOut      bool               `json:"locked_out,omitempty"`      // authentication refuses a kube-apiserver; hidden from tenants
 
 	ClockAheadSeconds *float64 `json:"clock_ahead_seconds,omitempty"` // of the database's clock
 

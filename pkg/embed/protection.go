@@ -54,6 +54,7 @@ func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
 	s.describeSpace(n)
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
+	n.LockedOut = s.api.LocksOutAPIServer()
 	n.Purge = s.backend.newest().purger.Describe()
 	n.Origin = s.set.backups.Origin()
 	n.CrashLoop = s.crashLoop()

@@ -29,6 +29,7 @@ func (s *Server) withAuth(ctx context.Context, m *method, req any, next grpc.Una
 		}
 		if !again || !isOldRevision(err) || try == maxAuthAttempts {
 			s.logRefused(ctx, asked, m, err)
+			s.lockout.observe(req, err, time.Now)
 			return resp, err
 		}
 		if err := s.fence(ctx); err != nil { // another node may have made the change
@@ -188,7 +189,7 @@ func (l *logLimiter) allow(limit int, interval time.Duration) bool {
 // logRefused logs the caller if err is an authorization failure. asked is the context that
 // authorize returned.
 func (s *Server) logRefused(ctx, asked context.Context, m *method, err error) {
-	if err == nil || asked == nil || !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) && !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+	if err == nil || asked == nil || !isDenial(err) {
 		return
 	}
 	user := ""

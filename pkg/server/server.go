@@ -251,6 +251,7 @@ type Server struct {
 	relayedLists      *share.Room // of maxRelayedLists
 	node              *forward.Node
 	authn             *authenticator
+	lockout           lockout
 	refusalLog        logLimiter             // of refused requests
 	invalidTokenLog   logLimiter             // of invalid tokens
 	slowLog           logLimiter             // of slow requests
