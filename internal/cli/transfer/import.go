@@ -6,17 +6,23 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 const importHelp = `Import copies data into keelson's datastore. Revisions stay the same, so clients can
@@ -73,7 +79,8 @@ func newImport(environ []string) *cobra.Command {
 		access.TempDir = to.TempDir()
 		var target datalog.Target // nil if a dry run names no target
 		if to.Kind != cli.KindNone {
-			if target, err = to.Target(&datastore.Config{Logger: cli.QuietLogger(cmd)}, flags.force); err != nil {
+			settings := datastore.Config{Logger: cli.QuietLogger(cmd), ImportName: importName(ctx, from, to, access.Config)}
+			if target, err = to.Target(&settings, flags.force); err != nil {
 				return err
 			}
 		}
@@ -116,6 +123,38 @@ func newImport(environ []string) *cobra.Command {
 		return importPurges(ctx, cmd, restore.FromFile(src, from.Address, lineage.Catalog{}), to)
 	})
 	return cmd
+}
+
+// importName returns a name that records where the data comes from, as after a restore. Without one, it would be a stranger
+// to the backups of its source. Data of unknown origin continues only the backups of the same machine.
+func importName(ctx context.Context, from, to cli.Location, c remote.Config) string {
+	switch from.Kind {
+	case cli.KindData:
+		return cmp.Or(lineage.RestoredName(nameOfData(from.Directory())), lineage.OrphanName())
+	case cli.KindServer:
+		c.Endpoints = strings.Split(from.Address, ",")
+		return lineage.RestoredName(probe.Series(ctx, c))
+	case cli.KindFile, cli.KindS3:
+		if scheduled, _ := inventory.ParseFile(from.Address); scheduled.ID != "" {
+			return lineage.RestoredName(scheduled.ID)
+		}
+		if to.Directory() == "" { // it may have been saved by hand, for a move from SQLite
+			return lineage.OrphanName()
+		}
+	}
+	return ""
+}
+
+// nameOfData returns the name of the data in dir, or "" if that is unknown.
+func nameOfData(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	if recorded := lineage.Load(dir); recorded.Exists() {
+		return recorded.Data
+	}
+	id, _ := os.ReadFile(filepath.Join(dir, layout.BackupID)) // an earlier release has no record
+	return strings.TrimSpace(string(id))
 }
 
 // importPurges leaves the purges beside a scheduled snapshot for the next server to apply.

@@ -70,6 +70,36 @@ func TestChangedLocationNamesTheData(t *testing.T) {
 	}
 }
 
+// TestImportContinuesTheBackup moves a server with the package's settings to PostgreSQL.
+func TestImportContinuesTheBackup(t *testing.T) {
+	t.Parallel()
+	for _, from := range []string{"data", "sock", "saved.db"} {
+		t.Run(from, func(t *testing.T) {
+			tier.Gate(t)
+			if from != "data" {
+				tier.Full(t)
+			}
+			t.Parallel()
+			backup, database := t.TempDir(), pgtest.ForTest(t).URL("postgres")
+			s := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+backup)
+			s.live("", "first")
+			clitest.Settles(t, clitest.ExitOK, "get --raw /k --from="+backup, "first")
+			s.save(s.dir + "/saved.db")
+			move := "import --from=" + s.dir + "/" + from + " --to=" + database
+			if from == "sock" {
+				shows(t, clitest.ExitOK, move)
+				s.stop()
+			} else {
+				s.stop()
+				shows(t, clitest.ExitOK, move)
+			}
+			s.live("first", "moved", "--datastore="+database)
+			clitest.Settles(t, clitest.ExitOK, "get --raw /k --from="+backup, "moved")
+			clitest.Settles(t, clitest.ExitOK, s.status(), "!other store")
+		})
+	}
+}
+
 func TestRestoreAtStartupIsReported(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()

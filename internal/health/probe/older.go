@@ -131,6 +131,17 @@ func IsKeelson(ctx context.Context, c remote.Config, endpoint string) bool {
 	return err == nil || refusal(err) != nil // etcd lacks the method, whoever calls it
 }
 
+// Series returns the ID of a server's backups. It is empty for etcd, and for a server that has none or does not tell.
+func Series(ctx context.Context, c remote.Config) string {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	r, err := askForReport(health.WithoutWitness(ctx), c)
+	if err != nil || r.Node(r.Via).Origin == nil {
+		return ""
+	}
+	return r.Node(r.Via).Origin.Series
+}
+
 // maxMetricsBytes limits the response to a request for metrics.
 const maxMetricsBytes = 8 << 20
 
