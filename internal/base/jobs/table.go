@@ -44,6 +44,7 @@ const (
 	Heartbeat        Job = "heartbeat"
 	History          Job = "history"
 	HostChoice       Job = "host_choice"
+	InheritSettings  Job = "inherit_settings"
 	KineWatch        Job = "kine_watch"
 	LeaseClaim       Job = "lease_claim"
 	LeaseExpiry      Job = "lease_expiry"
@@ -234,6 +235,10 @@ var noticeable = []Row{{
 	Job: Rivals, Page: "cluster-recovery.md",
 	Trigger: "A node that started a cluster alone finds the cluster that it belongs to.",
 	Changes: "The node stops, and keeps its data.",
+}, {
+	Job: InheritSettings, Page: "join.md", Twin: "internal/cli/serve TestGrow",
+	Trigger: "A new node that the join command has started before its cluster finds the leader.",
+	Changes: "The node takes over the limits and backup settings that its own file does not change.",
 }, {
 	Job: HostChoice, Page: "postgres.md",
 	Trigger: "Another host of the database's URL is writable and has newer data.",
