@@ -149,8 +149,8 @@ kubernetes-table: ## regenerate the table of Kubernetes' kinds
 	cd pkg/object/generate && go run . ../table.json.gz
 
 .PHONY: reference
-reference: ## generate docs/settings.md, docs/status-codes.md and docs/metrics.md from the code
-	go test ./pkg/cmd ./internal/health -run '^TestReference$$' -update
+reference: ## generate the manual's lists of settings, status codes, automatic actions and metrics from the code
+	go test ./pkg/cmd ./internal/health ./internal/base/jobs -run '^TestReference$$' -update
 	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
 
 .PHONY: transcripts

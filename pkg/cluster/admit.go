@@ -15,9 +15,8 @@ import (
 
 // serveJoin is a member's side of --join.
 func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
-	promote := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.PromoteMember(ctx, p.ID) }
 	methods := []grpc.MethodDesc{
-		raftpeer.Method(methodDescribe, n.describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, promote),
+		raftpeer.Method(methodDescribe, n.describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, n.promoteNewcomer),
 	}
 	if n.set.TokenFile != "" { // for a Visitor
 		remove := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.RemoveMember(ctx, p.ID) }
@@ -91,6 +90,18 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 		}
 	}
 	return profile{Cluster: n.id.Cluster, ID: learner.ID, Members: log.Members().Members}, nil
+}
+
+// promoteNewcomer gives a learner that has caught up its vote.
+func (n *Node) promoteNewcomer(ctx context.Context, p profile) (profile, error) {
+	if !n.cfg.Actions.Allowed(jobs.PromoteLearner) {
+		return profile{}, fmt.Errorf("--disable-actions has promote_learner: run etcdctl member promote %x", p.ID)
+	}
+	if err := n.PromoteMember(ctx, p.ID); err != nil {
+		return profile{}, err
+	}
+	n.cfg.Actions.Took(jobs.PromoteLearner, n.log, fmt.Sprintf("member %x has joined and caught up: it now has its vote", p.ID))
+	return profile{}, nil
 }
 
 // removeFormer removes the member that learner replaces, unless learner could not be added then.

@@ -392,6 +392,46 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	awaitReady(t, learner)
 }
 
+// TestDamagedLeaderSwitch: only damage in the leader's own data moves the leadership, and only if that is allowed.
+func TestDamagedLeaderSwitch(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
+	nodes := startNodes(t, dir)
+	nodes[0].write(t, "k")
+	sameHash(ctx, t, nodes)
+	const damaged = 1
+	for i, c := range []struct {
+		leader   int
+		disabled string
+		moves    bool
+	}{{0, "", false}, {damaged, "damaged_leader", false}, {damaged, "", true}} {
+		nodetest.CloseNodes(t, nodes...)
+		if i == 0 {
+			damageValue(t, filepath.Join(dir, fmt.Sprint("n", damaged+1)), "k")
+		}
+		hooks := make([]*test.Hook, len(nodes))
+		for n := range nodes {
+			cfg := nodeConfig(dir, n+1, embed.ClusterStateNew, 1, 2, 3)
+			cfg.DisableActions = []string{c.disabled}
+			var s *testServer
+			s, hooks[n] = start(t, cfg)
+			nodes[n] = clusterNode{s, clientOf(t, s)}
+		}
+		testaid.Eventually(t, "the chosen node compares the data as the leader", func() bool {
+			leader, _ := leaderAmong(t, nodes)
+			if leader.testServer != nodes[c.leader].testServer {
+				_, _ = leader.client.MoveLeader(ctx, nodes[c.leader].id)
+				return false
+			}
+			return leader.node.Compare(ctx) == nil
+		})
+		if moved := testaid.HasLine(hooks[c.leader], "action=damaged_leader"); moved != c.moves {
+			t.Errorf("%+v: the leadership has moved: %v", c, moved)
+		}
+	}
+}
+
 // TestDamagedLeaderHandsOver: a new node gets its data from the undamaged voter.
 func TestDamagedLeaderHandsOver(t *testing.T) {
 	t.Parallel()

@@ -110,7 +110,7 @@ func (h *host) start() {
 	log, err := Open(context.Background(), Options{
 		Dir: h.dir(), Cluster: 7, ID: h.id, Members: h.founders, Transport: p, OnMembers: p.connect,
 		HeartbeatInterval: simTick, ElectionTimeout: cmp.Or(w.plan.election, simElection),
-		SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger),
+		SnapshotCount: w.plan.markEvery, Logger: logrus.NewEntry(logger), Actions: w.actions,
 		OpenWitness: func(string) witness.Bucket { return mount{h} },
 	})
 	h.must(err)

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/fitness"
 )
 
@@ -120,4 +121,33 @@ func TestUnneededSnapshotCountsAsReceived(t *testing.T) {
 		})
 		w.progress()
 	})
+}
+
+// TestSlowLeaderSwitch: a leader whose disk hangs is replaced, and that is recorded, unless it is turned off.
+func TestSlowLeaderSwitch(t *testing.T) {
+	for _, c := range []struct {
+		disabled      string
+		withoutProbes bool // so the leader resigns by itself
+	}{{"", false}, {"", true}, {"slow_leader", false}, {"slow_leader", true}} {
+		w, failure := runWorld(t, 1, false, func(w *world) {
+			const ms = time.Millisecond
+			w.plan = plan{size: 3, markEvery: 1000, latency: ms, syncTime: ms, writes: 25 * ms, changes: forever, transfers: forever}
+			w.healed, w.withoutProbes = true, c.withoutProbes
+			w.actions, _ = jobs.NewActions([]string{c.disabled})
+			w.found()
+			w.progress()
+			leader, stall := w.anyHost(true), 4*fitness.StallElections*simElection
+			leader.disk.stalled = w.now + stall
+			w.wait(stall - simTick)
+			moved, recorded := leader.state != raft.StateLeader, len(w.actions.Latest()) > 0
+			if want := c.disabled == ""; moved != want || recorded != want {
+				w.failf("moved: %v; recorded: %v", moved, recorded)
+			}
+			w.wait(simTick)
+			w.recover()
+		})
+		if failure != nil {
+			t.Errorf("%+v at %v: %v", c, w.now, failure)
+		}
+	}
 }

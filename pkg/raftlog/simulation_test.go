@@ -16,6 +16,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -144,6 +145,8 @@ type world struct {
 	ordered bool // messages keep their order as with TCP, and ailments apply to them
 
 	withoutProbes, withoutMerging bool // rules that the nodes break
+
+	actions *jobs.Actions // of all nodes
 
 	tracing bool
 	trace   []string

@@ -85,6 +85,47 @@ func (d *smallDisk) free() {
 	}
 }
 
+// TestFullLeaderStays: a leader with a full disk keeps its role if the action is turned off, or if no disk has space.
+// Clients get NOSPACE, until there is space again.
+func TestFullLeaderStays(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for _, disabled := range []string{"full_leader", "none"} {
+		t.Run(disabled, func(t *testing.T) {
+			t.Parallel()
+			var disks []*smallDisk
+			c := startClusterWith(t, 3, func(_ int, x *node) {
+				disks = append(disks, newSmallDisk(t, filepath.Join(x.Dir, "data")))
+				x.AddArgs("--disable-actions=" + disabled)
+			})
+			harness.Eventually(t, "writes are refused", func() bool {
+				leader := c.leader()
+				if disabled == "none" {
+					for _, x := range c.others(leader) {
+						disks[indexOf(c.nodes, x)].fill(4 << 20)
+						c.says(x, "NOSPACE")
+					}
+				}
+				disks[indexOf(c.nodes, leader)].fill(4 << 20)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err := c.others(leader)[0].client.Put(ctx, "alive", "")
+				return errors.Is(err, rpctypes.ErrNoSpace)
+			})
+			for _, x := range c.nodes {
+				if !strings.Contains(x.Metrics(), `keelson_automatic_actions_total{action="full_leader"} 0`) {
+					t.Errorf("%s has handed the leadership over", x.name)
+				}
+			}
+			for _, disk := range disks {
+				disk.fill(diskBytes) // creates the file that free removes
+				disk.free()
+			}
+			c.serve("all disks have room again", c.nodes...)
+		})
+	}
+}
+
 // TestFullDisk fills the disks of one node and then of two while clients race through all
 // nodes. With one full disk the cluster still takes writes; with two it takes deletes.
 // Once there is space, the nodes catch up without a restart.
@@ -107,6 +148,7 @@ func TestFullDisk(t *testing.T) {
 	c.serve("the disk of the leader is full", others...)
 	harness.Eventually(t, "a node with room leads", func() bool { return others[0].leads(t.Context()) || others[1].leads(t.Context()) })
 	c.says(full, "NOSPACE")
+	harness.Eventually(t, "the action is counted", func() bool { return !strings.Contains(full.Metrics(), `{action="full_leader"} 0`) })
 	t.Logf("a full disk of the leader: %v", time.Since(began).Round(time.Millisecond))
 	restarted := make(chan error, 1)
 	go func() { restarted <- full.TryRestart() }() // it may have to wait for space

@@ -8,7 +8,7 @@ import "slices"
 //  2. If it has a goroutine, put it into its owner's list of tasks, or run it with Do. TestEveryGoroutineHasARow in pkg/embed checks that.
 //  3. If it moves a role, changes the members or ends a database session, make it an action. Ask Actions.Allowed before it acts,
 //     and call Actions.Took afterwards.
-//  4. If it changes anything, name the test in which it meets something harmless that looks like its trigger.
+//  4. If it changes anything, test it on something harmless that looks like its trigger, and name that test in table_test.go.
 //  5. Run make reference, which writes docs/automatic.md.
 
 // Job names background work in logs, metrics, health checks, profiles and --disable-actions. The names are released.
@@ -99,7 +99,6 @@ type Row struct {
 	Switch  string // of another job: the setting that controls it, if there is one
 
 	Page      string // in docs; empty unless an operator can notice the job
-	Twin      string // "directory TestName": the job meets something harmless that looks like its trigger
 	Monitored bool   // it reports its failures to the Monitor
 }
 
@@ -133,7 +132,7 @@ var actions = []Row{{
 	Without: "The work keeps failing, which `keelson status` reports.",
 }, {
 	Job: PromoteLearner, Action: true, Page: "cluster.md",
-	Trigger: "This node has joined with `--join`, and has caught up.",
+	Trigger: "A node has joined with `--join`, and has caught up.",
 	Changes: "It gets its vote.",
 	Without: "The node waits for `etcdctl member promote`.",
 }, {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 func TestDecide(t *testing.T) {
@@ -96,6 +98,7 @@ func TestHandovers(t *testing.T) {
 	}{
 		"healthy":                 {func(int, time.Duration) bool { return false }, false, []int{0}},
 		"the holder":              {func(id int, _ time.Duration) bool { return id == 0 }, false, []int{0, 1}},
+		"turned off":              {func(id int, _ time.Duration) bool { return id == 0 }, false, []int{0}},
 		"two of three":            {func(id int, _ time.Duration) bool { return id < 2 }, false, []int{0, 2}},
 		"all, on and off":         {func(_ int, at time.Duration) bool { return at/(5*time.Minute)%2 == 0 }, false, []int{0}},
 		"the holder, on and off":  {func(id int, at time.Duration) bool { return id == 0 && at/time.Minute%2 == 0 }, false, []int{0, 1}},
@@ -108,6 +111,7 @@ func TestHandovers(t *testing.T) {
 			defer cancel()
 			w, began := &world{holders: []int{0}, notes: map[int]Note{}}, time.Now()
 			logger, _ := logrustest.NewNullLogger()
+			actions, _ := jobs.NewActions(map[string][]string{"turned off": {"stuck_duties"}}[name])
 			var servers sync.WaitGroup
 			for id := range w.back {
 				stuck := func() bool { return c.sick(id, time.Since(began)-30*time.Second) } // the duty retries slowly
@@ -118,7 +122,7 @@ func TestHandovers(t *testing.T) {
 					return nil
 				}
 				servers.Go(func() {
-					var j Judge
+					j := Judge{Actions: actions}
 					j.Run(ctx, seat{w, id}, map[Kind]Duty{Continuous: {stuck, try}}, logrus.NewEntry(logger))
 					if got := len(j.Unable()) > 0; got != slices.Contains(unable[name], id) {
 						t.Errorf("%s: server %d reports %v", name, id, j.Unable())
@@ -126,6 +130,9 @@ func TestHandovers(t *testing.T) {
 				})
 			}
 			servers.Wait()
+			if recorded := len(actions.Latest()) > 0; recorded != (len(w.holders) > 1) {
+				t.Errorf("%s: the holders were %v, and the actions %v", name, w.holders, actions.Latest())
+			}
 			if !slices.Equal(w.holders, c.holders) {
 				t.Errorf("%s: the holders were %v, want %v", name, w.holders, c.holders)
 			}

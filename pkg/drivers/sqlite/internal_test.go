@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -781,6 +782,22 @@ func TestSynchronous(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestFilesTouched: backup programs and configuration management change the files' metadata, which is no removal.
+func TestFilesTouched(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, filepath.Join(t.TempDir(), "data"))
+	appendPuts(t, l, 1, 10)
+	journalPut(t, l, 2, true)
+	for _, path := range []string{l.path, l.path + "-wal", l.path + ".lock", l.path + journalSuffix} {
+		testaid.Must(t, os.Chmod(path, 0o640))
+		testaid.Must(t, os.Chtimes(path, time.Unix(0, 0), time.Unix(0, 0)))
+		testaid.Must(t, os.Link(path, path+".link"))
+		testaid.Must(t, l.checkFiles())
+		testaid.Must(t, os.Remove(path+".link"))
+		testaid.Must(t, l.checkFiles())
 	}
 }
 
