@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -60,7 +61,7 @@ func TestDisabledActions(t *testing.T) {
 	a.awaitMembers(func(list map[string]uint64) bool { return list[listed] != 0 })
 	for _, m := range all[:3] {
 		m.halt()
-		if testaid.Says(t, m.said(), "action:") {
+		if strings.Contains(m.said(), "action:") {
 			t.Errorf("%s has taken an action", m.ip)
 		}
 	}
@@ -76,7 +77,7 @@ func TestDisabledActions(t *testing.T) {
 		m.halt()
 	}
 	for _, action := range []string{"new_address", "replace_member", "promote_learner", "stopping_leader"} {
-		if !slices.ContainsFunc(all[:3], func(m *machine) bool { return testaid.Says(t, m.said(), "action:"+action) }) {
+		if !slices.ContainsFunc(all[:3], func(m *machine) bool { return strings.Contains(m.said(), "action:"+action) }) {
 			t.Errorf("no log has the action %s", action)
 		}
 	}

@@ -426,7 +426,7 @@ func TestDamagedLeaderSwitch(t *testing.T) {
 			}
 			return leader.node.Compare(ctx) == nil
 		})
-		if moved := testaid.HasLine(hooks[c.leader], "action=damaged_leader"); moved != c.moves {
+		if moved := testaid.CountLog(hooks[c.leader], "action=damaged_leader") > 0; moved != c.moves {
 			t.Errorf("%+v: the leadership has moved: %v", c, moved)
 		}
 	}

@@ -154,7 +154,7 @@ func frozenMySQL(t *testing.T) (url string, freeze func()) {
 		t.Cleanup(func() { _ = db.Close() })
 		tx, err := db.BeginTx(t.Context(), nil)
 		testaid.Must(t, err)
-		testaid.Must(t, errorOf(tx.ExecContext(t.Context(), "SELECT * FROM keelson_head FOR UPDATE")))
+		testaid.Must(t, errorOf(tx.ExecContext(t.Context(), "SELECT * FROM keelson_log WHERE seq = 0 FOR UPDATE")))
 		testaid.Must(t, errorOf(tx.ExecContext(t.Context(), "DO GET_LOCK(CONCAT('keelson/turn/', LEFT(SHA2(DATABASE(), 256), 32)), 60)")))
 	}
 }

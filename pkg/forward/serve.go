@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/tracing"
 )
@@ -116,7 +117,7 @@ func (fs *forwardStream) serve() error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(fs.stream.Context())
-	fs.running.Go(func() { fs.sendLoop(ctx) })
+	fs.running.Go(func() { jobs.Do(jobs.PeerLinks, func() { fs.sendLoop(ctx) }) })
 	err := fs.recvLoop(ctx)
 	cancel()
 	close(fs.work)
@@ -193,7 +194,7 @@ func (fs *forwardStream) dispatch(ctx context.Context, f frame, held int64) {
 	select {
 	case fs.work <- request:
 	default:
-		fs.running.Go(func() { fs.worker(request) })
+		fs.running.Go(func() { jobs.Do(jobs.Serve, func() { fs.worker(request) }) })
 	}
 }
 

@@ -322,7 +322,7 @@ func (ps *Peers) receive(s grpc.ServerStream) error {
 	}()
 	// Only the return of this handler interrupts a read, so it cannot always wait for relay.
 	ended := make(chan error, 1)
-	go func() { ended <- ps.relay(s, from, md) }()
+	go jobs.Do(jobs.PeerLinks, func() { ended <- ps.relay(s, from, md) })
 	for {
 		select {
 		case err := <-ended:
