@@ -235,7 +235,7 @@ var noticeable = []Row{{
 	Trigger: "A node that started a cluster alone finds the cluster that it belongs to.",
 	Changes: "The node stops, and keeps its data.",
 }, {
-	Job: InheritSettings, Page: "join.md", Twin: "internal/cli/serve TestGrow",
+	Job: InheritSettings, Page: "join.md",
 	Trigger: "A new node that the join command has started before its cluster finds the leader.",
 	Changes: "The node takes over the limits and backup settings that its own file does not change.",
 }, {

@@ -71,6 +71,7 @@ var twins = map[Job]string{
 	Witness:          "pkg/raftlog TestWitnessSlowPeer",                            // the other node is only slow
 	Relay:            "test/cluster TestSharedStallEndsNoWatch",                    // all nodes stall
 	Rivals:           "pkg/cluster TestLeftoverClusterSize",                        // the other node is the stray one
+	InheritSettings:  "internal/cli/serve TestGrow",                                // the node has its own settings
 	HostChoice:       "internal/storage/hostselect TestRestartOfNewPrimary",        // the primary restarts
 	Reopen:           "pkg/embed TestPostgresTrouble",                              // the database restarts without a loss
 	FileCheck:        "pkg/drivers/sqlite TestFilesTouched",                        // a backup program visits the files
