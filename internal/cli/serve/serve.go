@@ -136,7 +136,6 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 		return fail(log, err, "keelson had to stop")
 	}
 	log.Info("stopped")
-	notify(log, "STATUS=stopped")
 	return nil
 }
 
