@@ -205,7 +205,7 @@ func (r *Report) judgeState(n *Node) {
 		urls := strings.Join(n.MovedTo, ",")
 		r.add(CodeMoved, n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
 			runbook.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
-	case n.Role == Learner:
+	case n.Role == Learner && !n.Standby:
 		r.add(CodeLearner, n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
 	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it
 	case r.Datastore == Cluster:

@@ -41,7 +41,7 @@ func (n *Node) profile() profile {
 	if self, ok := log.Members().Member(n.id.Node); ok {
 		p.PeerURLs = self.PeerURLs
 	}
-	p.Process, p.History = n.process, n.History()
+	p.Process, p.History, p.KnowsStandbys = n.process, n.History(), true
 	p.Ready, p.Size = n.WaitsFor() == "", n.set.ClusterSize
 	detours := n.relocator.current()
 	p.MovedTo, p.Callers = detours[p.ID], detours.addresses()
@@ -82,6 +82,9 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 	// The ID depends on the process, so a repeated request changes nothing.
 	learner := raftlog.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
 	if _, added := log.Members().Member(learner.ID); !added {
+		if learner.Standby, err = n.departures.readmit(ctx, p.Former, learner); err != nil {
+			return profile{}, err
+		}
 		if err := n.removeFormer(ctx, learner); err != nil {
 			return profile{}, err
 		}
@@ -111,7 +114,7 @@ func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
 		switch {
 		case sharePeerURL(m.PeerURLs, learner.PeerURLs):
 			former = append(former, m)
-		case m.Learner:
+		case m.Learner && !m.Standby:
 			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x", m.PeerURLs, m.ID)
 		}
 	}

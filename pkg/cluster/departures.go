@@ -2,14 +2,16 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// departures lets the leader remove the members whose Kubernetes Nodes were deleted.
+// departures lets the leader act for the members whose Kubernetes Nodes were deleted: see package departure.
 type departures struct {
 	node    *Node
 	tracker departure.Tracker // belongs to run
@@ -39,20 +41,97 @@ func (d *departures) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	notes, err := d.tracker.Step(ctx, st, departure.Cluster{
-		Voters:    n.voters(),
-		Witnesses: usableWitnesses(n.newest()),
-		IsDown:    func(id uint64) bool { return id != n.id.Node && n.peers.HeardSince(id).IsZero() },
-		Remove: func(ctx context.Context, id uint64) error {
-			if err := n.RemoveMember(ctx, id); err != nil {
-				return err
-			}
-			n.log.Warnf("member %x was removed, because its Kubernetes Node was deleted", id)
-			return nil
-		},
-	})
+	if !n.admitting.TryLock() { // a returning node's link precedes its member
+		return nil
+	}
+	defer n.admitting.Unlock()
+	notes, err := d.tracker.Step(ctx, st, d.cluster())
 	d.notes.Store(&notes)
 	return err
+}
+
+func (d *departures) cluster() departure.Cluster {
+	n := d.node
+	return departure.Cluster{
+		Members:   n.newest().Members().Members,
+		Leader:    n.id.Node,
+		Witnesses: usableWitnesses(n.newest()),
+		Ignores:   !n.cfg.Actions.Allowed(jobs.DeletedNode),
+		IsDown:    d.isDown,
+		Apply:     d.apply,
+	}
+}
+
+func (d *departures) isDown(id uint64) bool {
+	return id != d.node.id.Node && d.node.peers.HeardSince(id).IsZero()
+}
+
+func (d *departures) apply(ctx context.Context, c departure.Change) (err error) {
+	n := d.node
+	action := jobs.DeletedNode
+	switch c.Verb {
+	case departure.Remove:
+		err = n.RemoveMember(ctx, c.ID)
+	case departure.Demote:
+		err = d.demote(ctx, c.ID)
+	case departure.Promote:
+		action = jobs.PromoteLearner
+		if !n.cfg.Actions.Allowed(action) {
+			return nil
+		}
+		err = n.PromoteMember(ctx, c.ID)
+	}
+	if err == nil {
+		n.cfg.Actions.Took(action, n.log, c.Evidence)
+	}
+	return err
+}
+
+func (d *departures) demote(ctx context.Context, id uint64) error {
+	if err := d.checkVersions(ctx); err != nil {
+		return err
+	}
+	if err := d.node.checkRelease(ctx, id); err != nil {
+		return err
+	}
+	return d.node.newest().DemoteMember(ctx, id)
+}
+
+// checkVersions returns departure.ErrOlder if a running member would stop at the entry of a standby.
+func (d *departures) checkVersions(ctx context.Context) error {
+	n := d.node
+	for _, m := range without(n.newest().Members().Members, n.id.Node) {
+		if d.isDown(m.ID) {
+			continue
+		}
+		switch p, err := n.callAny(ctx, m.PeerURLs, methodDescribe, profile{}); {
+		case err != nil:
+			return err
+		case p.ID == m.ID && !p.KnowsStandbys:
+			return departure.ErrOlder
+		}
+	}
+	return nil
+}
+
+// readmit reports whether learner joins as a standby. former is the removed member that its node has been, or 0.
+// The caller holds Node.admitting.
+func (d *departures) readmit(ctx context.Context, former uint64, learner raftlog.Member) (standby bool, _ error) {
+	if former == 0 {
+		return false, nil
+	}
+	ctx = auth.Internal(ctx)
+	st, err := d.node.server.Serving(ctx)
+	if err != nil {
+		return false, err
+	}
+	if standby, err = departure.Readmit(ctx, st, d.cluster(), former, learner); !standby || err != nil {
+		return false, err
+	}
+	if err = d.checkVersions(ctx); errors.Is(err, departure.ErrOlder) {
+		return false, nil
+	}
+	return true, err
 }
 
 // Departures describes the members whose Kubernetes Nodes were deleted, for keelson status. Only the leader knows them.

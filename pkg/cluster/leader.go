@@ -18,7 +18,7 @@ func (n *Node) watchLeader(ctx context.Context) {
 		status, changed := n.newest().Leadership()
 		wait := n.set.ElectionTimeout // the log may be another one
 		switch {
-		case status.Leader != 0 && !n.behind():
+		case hasLeader(n, status.Leader) && !n.behind():
 			end = time.Time{}
 			n.led.Set(true)
 		case end.IsZero():
@@ -37,9 +37,15 @@ func (n *Node) watchLeader(ctx context.Context) {
 	}
 }
 
+// hasLeader reports whether node n has a leader. A standby holds no election, so Raft keeps naming a leader that is gone.
+func hasLeader(n *Node, leader uint64) bool {
+	self, _ := n.newest().Members().Member(n.id.Node)
+	return leader != 0 && (!self.Standby || !n.peers.HeardSince(leader).IsZero())
+}
+
 // answers implements Answers for every log of the node.
 func (n *Node) answers() (<-chan struct{}, bool) {
-	there := n.newest().Status().Leader != 0
+	there := hasLeader(n, n.newest().Status().Leader)
 	if there && !n.behind() {
 		n.led.Set(true) // watchLeader may not have heard of it yet
 	}

@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -137,7 +134,7 @@ func (l *nodeLog) Close() error {
 	}
 	l.mu.Unlock()
 	if errors.Is(l.Err(), raftlog.ErrRemoved) {
-		if err := durable.Write(filepath.Join(l.node.dir, layout.Removed), nil); err != nil {
+		if err := (rejoiner{l.node}).recordRemoval(); err != nil {
 			l.node.log.WithError(err).Warn("cannot record that this node was removed: do not start it again with this data directory")
 		}
 	}

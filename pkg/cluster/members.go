@@ -61,14 +61,19 @@ func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
 }
 
 func (n *Node) removeMember(ctx context.Context, id uint64) error {
+	if err := n.checkRelease(ctx, id); err != nil {
+		return memberStatus(err)
+	}
+	return memberStatus(n.newest().RemoveMember(ctx, id))
+}
+
+// checkRelease returns why the cluster cannot do without the vote of member id.
+func (n *Node) checkRelease(ctx context.Context, id uint64) error {
 	err := n.checkRemove(id)
 	if err == nil && id == n.id.Node && n.newest().Status().Leads {
 		err = n.checkSuccessors(ctx)
 	}
-	if err != nil {
-		return memberStatus(err)
-	}
-	return memberStatus(n.newest().RemoveMember(ctx, id))
+	return err
 }
 
 // UpdateMember implements server.Cluster.
@@ -112,7 +117,7 @@ func (n *Node) Progress() (committed, applied uint64) {
 	return s.Committed, s.Applied
 }
 
-// Learner implements server.Cluster.
+// Learner implements server.Cluster. A standby serves like a follower, so it does not count.
 func (n *Node) Learner() (learner, sure bool) {
 	ready := *n.waitsFor.Load() == "" // asked first: it becomes so after the members
 	return isLearner(n.newest().Members(), n.id.Node, ready)
@@ -121,7 +126,7 @@ func (n *Node) Learner() (learner, sure bool) {
 // isLearner is never sure of a node that was removed, so that its clients try another one.
 func isLearner(members raftlog.Members, id uint64, ready bool) (learner, sure bool) {
 	m, member := members.Member(id)
-	return !member || m.Learner, ready && member
+	return !member || m.Learner && !m.Standby, ready && member
 }
 
 // Reach implements server.Cluster. A node with a full disk does not wait for a write

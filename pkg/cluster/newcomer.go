@@ -132,6 +132,8 @@ func (n *Node) findCluster(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
+	case !hasData && seat.Load(n.dir).Former != 0:
+		return rejoiner{n}.join(ctx)
 	case hasData && (first || seat.Load(n.dir).First):
 		n.deriveIDs()
 		return nil
@@ -204,7 +206,7 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 
 // inherit offers the leader's settings to this node before it joins, so that it never leads without them.
 func (n *Node) inherit(ctx context.Context, leader raftlog.Member) error {
-	if n.set.Inherit == nil {
+	if n.set.Inherit == nil || seat.Load(n.dir).Former != 0 { // a reboot changes no settings
 		return nil
 	}
 	shared, err := n.callAny(ctx, leader.PeerURLs, methodSettings, profile{})

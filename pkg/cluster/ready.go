@@ -39,6 +39,7 @@ func (n *Node) becomeReady(ctx context.Context, ready func()) error {
 		n.becomeVoter(ctx)
 	}
 	if ctx.Err() == nil {
+		rejoiner{n}.finish()
 		n.waitsFor.Store(new(string))
 		ready()
 	}
@@ -113,7 +114,7 @@ func (n *Node) missing() string {
 func (n *Node) becomeVoter(ctx context.Context) {
 	_ = n.retry(ctx, func() error { // fails only when ctx ends
 		log := n.newest()
-		if self, _ := log.Members().Member(n.id.Node); !self.Learner {
+		if self, _ := log.Members().Member(n.id.Node); !self.Learner || self.Standby {
 			return nil
 		}
 		n.waitsFor.Store(new(waitsForVote))

@@ -1,12 +1,49 @@
 package cluster
 
 import (
+	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
+
+// A node that learns of its removal writes layout.Removed, and stops. At its next start it stays out, unless
+// the cluster has recorded that it removed the node for a deleted Kubernetes Node. Then the node
+//
+//  1. records its former ID in its seat, so that it never founds a cluster, and resumes after a crash;
+//  2. moves its database to layout.BeforeRejoin, deletes its Raft log, and joins under a new ID;
+//  3. deletes the old database once it has caught up.
+//
+// The record is newer than the node's last write, so a cluster that has it has all of the node's writes. The
+// history, the purges and the identity of the backups stay in place, as when a follower receives a snapshot.
+
+// recordRemoval writes layout.Removed.
+func (r rejoiner) recordRemoval() error {
+	var text []byte
+	if r.set.automatic && r.set.tls.TrustedCAFile == "" { // with a CA, the members may never answer a node that is not one of them
+		text = []byte(layout.Unexplained)
+	}
+	return durable.Write(filepath.Join(r.dir, layout.Removed), text)
+}
 
 // checkRemoved refuses the start of a node that has learned of its removal. Its own list may
 // still have it, and so it could form a majority with other removed nodes.
@@ -14,7 +51,133 @@ func checkRemoved(dir string) error {
 	if !layout.Inspect(dir).Removed {
 		return nil
 	}
-	return fmt.Errorf("%w. If the rest of the cluster is lost for good, run keelson join --recover here, or use --force-new-cluster. "+
+	marker := filepath.Join(dir, layout.Removed)
+	refusal := fmt.Errorf("%w. If the rest of the cluster is lost for good, run keelson join --recover here, or use --force-new-cluster. "+
 		"If a recovery has removed this node by mistake, stop the recovered node and keep its data, "+
-		"delete %s on each removed node, and start them", raftlog.ErrRemoved, filepath.Join(dir, layout.Removed))
+		"delete %s on each removed node, and start them", raftlog.ErrRemoved, marker)
+	return errors.Join(refusal, os.Truncate(marker, 0)) // the next start does not wait for an explanation
+}
+
+// rejoiner prepares the start of a removed node that may join again.
+type rejoiner struct{ *Node }
+
+// prepare empties the data directory of such a node, and reports whether it has done so.
+func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
+	former := seat.Load(r.dir).Former
+	switch {
+	case !r.set.automatic || r.set.ForceNewCluster:
+		return false, nil
+	case !r.set.known && former != 0:
+		return false, raftlog.Forget(r.dir) // what a crash has left of it
+	case !r.set.known:
+		return false, nil
+	case former == r.set.identity.Node:
+		return true, r.setAside()
+	case !layout.Inspect(r.dir).Removed || !r.cfg.Actions.Allowed(jobs.Rejoin):
+		return false, nil
+	}
+	node, err := r.awaitReason(ctx)
+	if node == "" {
+		return false, err
+	}
+	if err := sqlite.CheckImport(sqlite.ImportOptions{Dir: r.dir, Replace: true}); errors.Is(err, sqlite.ErrLocked) {
+		return false, err
+	}
+	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
+		return false, err
+	}
+	if err := seat.Return(r.dir, r.set.identity.Node); err != nil {
+		return false, err
+	}
+	evidence := fmt.Sprintf("this node was removed while it was down, because its Node %s was deleted: it joins again", node)
+	r.cfg.Actions.Took(jobs.Rejoin, r.log, evidence)
+	return true, r.setAside()
+}
+
+// awaitReason returns the deleted Node for which this node was removed, or "" if it must stay out.
+func (r rejoiner) awaitReason(ctx context.Context) (node string, _ error) {
+	waits := layout.AwaitsReason(r.dir)
+	err := r.retry(ctx, func() (err error) {
+		if node, err = r.askReason(ctx); err != nil && waits {
+			return fmt.Errorf("this node was removed from the cluster, and joins again if a deleted Node was the reason. "+
+				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", err)
+		}
+		return nil
+	})
+	return node, err
+}
+
+func (r rejoiner) askReason(ctx context.Context) (string, error) {
+	id := r.set.identity
+	targets := addresses(slices.Concat(r.set.Join, seat.Load(r.dir).PeerURLs))
+	err := errors.New("no member that has a leader answers")
+	for _, p := range r.sight(ctx, targets, profile{}).of(profile{Cluster: id.Cluster}).nodes() {
+		if !p.serves() {
+			continue
+		}
+		for _, address := range addresses(p.claimed()) {
+			var node string
+			if node, err = r.askMember(ctx, address, p.Members); err == nil {
+				return node, nil
+			}
+		}
+	}
+	return "", err
+}
+
+// askMember reads the records through etcd's API, which members of earlier releases answer too.
+func (r rejoiner) askMember(ctx context.Context, address string, members []raftlog.Member) (node string, err error) {
+	ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
+	defer cancel()
+	former := raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}
+	err = raftpeer.Visit(address, address, plainCredentials(r.certs), func(conn *grpc.ClientConn) (err error) {
+		node, err = departure.MayReturn(ctx, linearizable{pb.NewKVClient(conn)}, former, members)
+		return err
+	})
+	return node, err
+}
+
+// linearizable reads another node's data.
+type linearizable struct{ kv pb.KVClient }
+
+// Range implements departure.Reader.
+func (l linearizable) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return l.kv.Range(ctx, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
+}
+
+// setAside can be repeated, until the node's identity goes with the Raft log.
+func (r rejoiner) setAside() error {
+	aside := filepath.Join(r.dir, layout.BeforeRejoin)
+	if err := os.MkdirAll(aside, 0o700); err != nil {
+		return err
+	}
+	for _, name := range []string{layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal} {
+		if err := os.Rename(filepath.Join(r.dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := errors.Join(durable.Sync(aside), durable.Sync(r.dir)); err != nil {
+		return err
+	}
+	if err := layout.Unmark(r.dir); err != nil {
+		return err
+	}
+	return raftlog.Forget(r.dir)
+}
+
+// join is findCluster for a node that has set its data aside. Whatever its settings say, it only joins.
+func (r rejoiner) join(ctx context.Context) error {
+	stored := seat.Load(r.dir)
+	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: r.self.PeerURLs, Backup: backupNone, Former: stored.Former}}
+	defer r.serveNewcomer(c)()
+	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}
+	began := time.Now()
+	return r.retry(ctx, func() error { return r.form(ctx, c, &f, began) })
+}
+
+// finish deletes the old database of a node that has caught up. A purge would not reach it.
+func (r rejoiner) finish() {
+	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
+		r.log.WithError(err).Warn("cannot delete the data from before this node rejoined; trying again at the next start")
+	}
 }

@@ -30,6 +30,7 @@ import (
 // A node starts in this order:
 //
 //	inspect   resolve reads the node's identity, and checkClaimed the marker of an earlier stop
+//	          a removed node asks its cluster whether it may join again (removed.go)
 //	decide    identify resumes, founds or joins a cluster; the rules of --join are in formation.go
 //	prepare   restore, adoptClusterID and force change the closed data; checkRemoved stops a removed node that was not forced
 //	open      raftlog.Open locks the directory
@@ -70,6 +71,13 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	if err := n.loadCertificates(ctx); err != nil {
 		return nil, err
+	}
+	emptied, err := rejoiner{n}.prepare(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if emptied {
+		return Open(ctx, dir, cfg, owner)
 	}
 	if err := n.identify(ctx); err != nil {
 		return nil, errors.Join(err, n.closeListeners())

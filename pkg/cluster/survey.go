@@ -41,8 +41,9 @@ type profile struct {
 	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called a newcomer, or of a member's detours
 
 	// Of a node without a cluster.
-	HasData  bool `json:"hasData,omitempty"`
-	Founding bool `json:"founding,omitempty"`
+	HasData  bool   `json:"hasData,omitempty"`
+	Founding bool   `json:"founding,omitempty"`
+	Former   uint64 `json:"former,omitempty"` // see seat.Seat
 
 	Backup     backupState `json:"backup,omitempty"`
 	BackupTime int64       `json:"backupTime,omitempty"` // of backupFound, in Unix milliseconds
@@ -56,6 +57,8 @@ type profile struct {
 	MovedTo []string         `json:"movedTo,omitempty"` // see relocate.go
 	Ready   bool             `json:"ready,omitempty"`
 	Size    int              `json:"size,omitempty"` // --cluster-size
+
+	KnowsStandbys bool `json:"knowsStandbys,omitempty"` // false in earlier releases
 
 	Settings map[string]string `json:"settings,omitempty"` // only in the answer of methodSettings
 }
@@ -86,19 +89,23 @@ func (p profile) splitFrom(other profile) bool {
 	return p.Leader != 0 && other.Leader != 0 && p.Leader != other.Leader && !hasMember(p.Members, other.ID) && !hasMember(other.Members, p.ID)
 }
 
+// plainCredentials differ from Node.credentials in that the gate does not take the callee for a member.
+func plainCredentials(certs *listen.Certs) credentials.TransportCredentials {
+	if certs == nil {
+		return nil
+	}
+	return certs.Credentials()
+}
+
 // call calls a method of joinService at address, which was resolved from named.
 func (n *Node) call(ctx context.Context, address, named, method string, request profile) (response profile, err error) {
-	var creds credentials.TransportCredentials
-	if n.certs != nil {
-		creds = n.certs.Credentials() // not n.credentials: the gate must not take the callee for a member
-	}
 	limit := joinTimeout
 	if method != methodDescribe {
 		limit = 3 * joinTimeout // the leader calls back, and commits up to two changes
 	}
 	ctx, cancel := dialing.WithTimeout(ctx, limit, address)
 	defer cancel()
-	err = raftpeer.Call(ctx, address, named, creds, "/"+joinService+"/"+method, request, &response)
+	err = raftpeer.Call(ctx, address, named, plainCredentials(n.certs), "/"+joinService+"/"+method, request, &response)
 	switch s, remote := status.FromError(err); {
 	case err == nil || !remote:
 		return response, err

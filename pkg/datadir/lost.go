@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -21,6 +22,9 @@ func checkLost(ctx context.Context, dir string) error {
 		return err
 	}
 	path := filepath.Join(dir, sqlite.FileName)
+	if seat.Load(dir).Former != 0 { // the node has set its database aside, and gets the leader's
+		return nil
+	}
 	if layout.Lacks(dir, layout.Database) {
 		if history, _ := archive.InDirectory(dir).List(ctx); len(history) == 0 && !served(dir) {
 			return nil

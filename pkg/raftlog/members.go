@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -110,6 +111,7 @@ func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
 		return ms, ErrMemberRemoved
 	}
 	promotes := kind == raftpb.ConfChangeAddNode && exists
+	demotes := kind == raftpb.ConfChangeAddLearnerNode && m.Standby && exists && !old.Learner
 	if kind != raftpb.ConfChangeRemoveNode && !promotes {
 		for _, other := range ms.Members {
 			if other.ID != m.ID && slices.ContainsFunc(other.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) {
@@ -121,10 +123,14 @@ func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
 	case promotes && !old.Learner:
 		return ms, ErrMemberExists
 	case promotes:
-		out.Members[at].Learner = false
+		out.Members[at].Learner, out.Members[at].Standby = false, false
+	case demotes && len(ms.ids(false)) == 1:
+		return ms, fmt.Errorf("%w: the last voting node cannot lose its vote", ErrNotStarted)
+	case demotes:
+		out.Members[at].Learner, out.Members[at].Standby = true, true
 	case kind == raftpb.ConfChangeAddLearnerNode && exists:
 		return ms, ErrMemberExists
-	case kind == raftpb.ConfChangeAddLearnerNode && len(ms.ids(true)) >= maxLearners:
+	case kind == raftpb.ConfChangeAddLearnerNode && !m.Standby && ms.joining() >= maxLearners:
 		return ms, ErrTooManyLearners
 	case kind == raftpb.ConfChangeAddNode || kind == raftpb.ConfChangeAddLearnerNode:
 		m.Learner = kind == raftpb.ConfChangeAddLearnerNode
@@ -138,7 +144,7 @@ func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
 		out.Members = slices.Delete(out.Members, at, at+1)
 		out.Removed = append(out.Removed, m.ID)
 	default: // ConfChangeUpdateNode
-		m.Learner = old.Learner
+		m.Learner, m.Standby = old.Learner, old.Standby
 		out.Members[at] = m
 	}
 	return out, nil
@@ -196,13 +202,7 @@ func (l *Log) PromoteMember(ctx context.Context, id uint64) error {
 // ErrNotLeader: if it stopped at once, nobody could tell the last one of two nodes that
 // the change is committed.
 func (l *Log) RemoveMember(ctx context.Context, id uint64) error {
-	if m, ok := l.Members().Member(id); id == l.id && ok && !m.Learner && len(l.Members().ids(false)) > 1 && l.Status().Leads {
-		if err := l.HandOver(ctx); err != nil {
-			return err
-		}
-		return fmt.Errorf("%w: it has handed over the leadership, and the new leader removes it", ErrNotLeader)
-	}
-	if err := l.dropUnusableWitness(ctx, id); err != nil {
+	if err := l.releaseVote(ctx, id); err != nil {
 		return err
 	}
 	return l.changeMembers(ctx, raftpb.ConfChangeRemoveNode, id, func(m Member) Member { return m })
@@ -365,6 +365,9 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, c change) (*openChange, 
 	if err != nil {
 		return nil, err
 	}
+	if kind == raftpb.ConfChangeAddLearnerNode && c.Member.Standby {
+		data = append([]byte(standbyPrefix), data...)
+	}
 	proposed := make(chan error, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
 		l.members.changes.add(open, raw.BasicStatus().GetTerm())
@@ -395,9 +398,14 @@ func (n *node) proposeChange(members Members, cc *raftpb.ConfChange, ofWitness b
 	if err != nil {
 		return err
 	}
+	kind := cc.GetType()
+	old, exists := members.Member(cc.GetNodeId())
+	if kind == raftpb.ConfChangeAddLearnerNode && exists { // for the majority, a demotion is a removal
+		kind = raftpb.ConfChangeRemoveNode
+	}
 	started := voters
 	for _, m := range members.Members {
-		if !m.Learner && (cc.GetType() != raftpb.ConfChangeRemoveNode || m.ID != cc.GetNodeId()) {
+		if !m.Learner && (kind != raftpb.ConfChangeRemoveNode || m.ID != cc.GetNodeId()) {
 			voters++
 			if m.Name != "" {
 				started++
@@ -416,8 +424,7 @@ func (n *node) proposeChange(members Members, cc *raftpb.ConfChange, ofWitness b
 			up++
 		}
 	})
-	old, exists := members.Member(cc.GetNodeId())
-	switch cc.GetType() {
+	switch kind {
 	case raftpb.ConfChangeAddNode:
 		alone := voters == 1 // the first other node may be added although it is not up yet
 		voters++
@@ -469,7 +476,7 @@ func decodeChange(e *raftpb.Entry) (*raftpb.ConfChange, change, error) {
 	} else if err = proto.Unmarshal(e.Data, v2); err == nil && len(v2.Changes) == 1 {
 		cc = &raftpb.ConfChange{Type: v2.Changes[0].Type, NodeId: v2.Changes[0].NodeId, Context: v2.Context}
 	}
-	if err := errors.Join(err, json.Unmarshal(cc.Context, &c)); err != nil {
+	if err := errors.Join(err, json.Unmarshal(bytes.TrimPrefix(cc.Context, []byte(standbyPrefix)), &c)); err != nil {
 		return nil, c, fmt.Errorf("%w: a change of the members cannot be decoded: %w", eventlog.ErrCorrupt, err)
 	}
 	return cc, c, nil
@@ -523,6 +530,8 @@ func (l *Log) logChange(kind raftpb.ConfChangeType, c change) {
 		level = logrus.DebugLevel
 	}
 	switch m := c.Member; {
+	case m.Standby && kind == raftpb.ConfChangeAddLearnerNode:
+		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name}).Log(level, "a node serves without a vote")
 	case c.Witness == nil:
 		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name, "peer-urls": m.PeerURLs}).Log(level, changeTexts[kind])
 	case kind == raftpb.ConfChangeAddNode:

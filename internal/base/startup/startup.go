@@ -99,6 +99,13 @@ func Track(ctx context.Context) (_ context.Context, reason func() string) {
 	}
 }
 
+// Restarting undoes Started.
+func (n *Note) Restarting() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.state = State{Began: time.Now()}
+}
+
 // Started clears the note.
 func (n *Note) Started() {
 	n.mu.Lock()

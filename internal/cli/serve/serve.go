@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -30,9 +31,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
-const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, "+
-	"but keep the directory until you know that the cluster is healthy and has all the data. "+
-	"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; "+
+const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, " +
+	"but keep the directory until you know that the cluster is healthy and has all the data. " +
+	"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; " +
 	"or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it"
 
 // Run serves until a signal arrives or the server fails.
@@ -45,7 +46,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 		urls = []string{embed.DefaultClientURL}
 	}
 	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
-	err := run(ctx, c, prepare, note.Started)
+	err := run(ctx, c, prepare, note)
 	switch {
 	case errors.Is(err, datastore.ErrRemoved):
 		note.End(advice.Hint(err, ". To add it again, run keelson join --rejoin"))
@@ -57,7 +58,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	return err
 }
 
-func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), started func()) error {
+func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), note *startup.Note) error {
 	signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 	logger, reopen, err := c.Log.Open()
 	if err != nil {
@@ -93,50 +94,83 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), sta
 	if !c.Server.EnablePprof {
 		stopHeapProfile()
 	}
+	p := process{config: c.Server, log: log, note: note, hangups: hangups, restore: restore, prepare: sync.OnceFunc(func() { prepare(log) })}
+	for {
+		if err := p.serve(ctx); !errors.Is(err, errAgain) {
+			return err
+		}
+		log.Warn("the cluster has removed this node: starting again, to ask whether it may rejoin")
+		hangups.server.Store(nil)
+		note.Restarting()
+	}
+}
+
+// errAgain: the node was removed, and its next start finds out whether it may join again.
+var errAgain = errors.New("the server must start again")
+
+// process is what outlasts one server.
+type process struct {
+	config  embed.Config
+	log     *logrus.Entry
+	note    *startup.Note
+	hangups *hangupHandler
+	restore func() // the default handling of signals
+	prepare func()
+}
+
+// serve runs one server, until ctx ends or the server fails.
+func (p process) serve(ctx context.Context) error {
 	// A signal may interrupt the start. Afterwards only Close stops the server.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	starting := context.AfterFunc(ctx, end)
-	stopExtending := background(jobs.Supervise, func(done <-chan struct{}) { extendStartTimeout(log, done) })
-	prepare(log)
-	server, err := embed.Start(life, c.Server)
+	stopExtending := background(jobs.Supervise, func(done <-chan struct{}) { extendStartTimeout(p.log, done) })
+	p.prepare()
+	server, err := embed.Start(life, p.config)
 	stopExtending()
 	starting()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		log.Info("stopped by a signal before it was ready")
+		p.log.Info("stopped by a signal before it was ready")
 		return nil
-	}
-	if errors.Is(err, datastore.ErrRemoved) {
-		return fail(log, err, removedText)
 	}
 	if errors.Is(err, clusterspec.ErrInherited) {
 		if ctx.Err() != nil { // the next start would miss the signal
 			return nil
 		}
-		log.Info(err.Error() + "; starting again with them")
+		p.log.Info(err.Error() + "; starting again with them")
 		return err
 	}
 	if err != nil {
-		return fail(log, err, "keelson could not start")
+		return p.explain(ctx, err, "keelson could not start")
 	}
-	started()
-	hangups.server.Store(server)
-	notifyReady(ctx, log, server)
-	notifyVerdicts(ctx, log, server)
+	p.note.Started()
+	p.hangups.server.Store(server)
+	notifyReady(ctx, p.log, server)
+	notifyVerdicts(ctx, p.log, server)
 	if ctx.Err() != nil {
 		// A second signal from here on ends the process at once.
-		restore()
-		log.Info("stopping after in-flight requests finish; a second signal stops at once")
+		p.restore()
+		p.log.Info("stopping after in-flight requests finish; a second signal stops at once")
 	}
-	notify(log, daemon.SdNotifyStopping)
-	switch err := server.Close(); {
-	case errors.Is(err, datastore.ErrRemoved):
-		return fail(log, err, removedText)
-	case err != nil:
-		return fail(log, err, "keelson had to stop")
+	if ctx.Err() != nil || !errors.Is(server.Err(), datastore.ErrRemoved) { // systemd would kill a process that starts again
+		notify(p.log, daemon.SdNotifyStopping)
 	}
-	log.Info("stopped")
+	if err := server.Close(); err != nil {
+		return p.explain(ctx, err, "keelson had to stop")
+	}
+	p.log.Info("stopped")
 	return nil
+}
+
+// explain logs why a server has ended, or returns errAgain.
+func (p process) explain(ctx context.Context, err error, what string) error {
+	if !errors.Is(err, datastore.ErrRemoved) {
+		return fail(p.log, err, what)
+	}
+	if dir, _, _ := p.config.Data(); ctx.Err() == nil && layout.AwaitsReason(dir) {
+		return errAgain
+	}
+	return fail(p.log, err, removedText)
 }
 
 // redirectDefaultLogs keeps libraries from writing to stderr, which may block. log/slog writes to package log.

@@ -19,32 +19,88 @@ const (
 	restartTime = 5 * time.Second
 )
 
-// voter is what the leader knows about a voting member.
-type voter struct {
-	id      uint64
+// Verb is the kind of a Change.
+type Verb int
+
+// The verbs.
+const (
+	Remove  Verb = iota + 1
+	Demote       // a voter becomes a standby
+	Promote      // a standby becomes a voter
+)
+
+// member is what the leader knows about a member.
+type member struct {
+	id             uint64
+	votes, standby bool // a learner that is about to get its vote has neither
+	leads, started bool
+
 	hasNode bool
-	deleted time.Duration // how long its Node has been gone; 0 if it exists, or the member never had one
+	gone    bool          // it has had a Node, which was deleted
+	deleted time.Duration // how long it has been gone
 	down    time.Duration // 0 while it is connected
 }
 
 // allDeleted reports that no member has kept its Node. That is an accident, and says nothing about the machines.
-func allDeleted(voters []voter) bool {
-	return !slices.ContainsFunc(voters, func(v voter) bool { return v.hasNode })
+func allDeleted(members []member) bool {
+	return !slices.ContainsFunc(members, func(m member) bool { return m.hasNode })
 }
 
-// next returns the member to remove now, or 0. A running member may get its Node back, so it stays while
-// its vote lets the cluster survive a further failure, and the machines with a Node have a majority.
-func next(voters []voter, witnesses int) uint64 {
-	departing := slices.DeleteFunc(slices.Clone(voters), func(v voter) bool { return v.deleted < settleTime })
-	if len(departing) == 0 || allDeleted(voters) {
-		return 0
+// votes counts a cluster's votes, and those among them whose Nodes are gone.
+type votes struct{ all, gone int }
+
+func tally(members []member, witnesses int) votes {
+	v := votes{all: witnesses}
+	for _, m := range members {
+		if m.votes {
+			v.all++
+		}
+		if m.votes && m.gone {
+			v.gone++
+		}
 	}
-	first := slices.MaxFunc(departing, func(a, b voter) int { return cmp.Compare(a.down, b.down) })
-	votes := len(voters) + witnesses
-	if first.down >= restartTime || votes%2 == 0 || votes-len(departing) <= votes/2 {
-		return first.id
+	return v
+}
+
+func (v votes) withGone() votes { return votes{v.all + 1, v.gone + 1} }
+
+// isSafe reports whether the members without a Node should vote: each lets the cluster survive a
+// further failure, and the others have a majority when all of them are switched off.
+func (v votes) isSafe() bool { return v.all%2 == 1 && v.all-v.gone > v.all/2 }
+
+// next returns the change to make now, if there is one. Only a member that is down is removed.
+func next(members []member, witnesses int) (_ Verb, id uint64) {
+	if allDeleted(members) {
+		return 0, 0
 	}
-	return 0
+	departing := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.deleted < settleTime || !m.started })
+	slices.SortStableFunc(departing, byDeparture)
+	if len(departing) > 0 && departing[0].down >= restartTime {
+		return Remove, departing[0].id
+	}
+	now := tally(members, witnesses)
+	for _, m := range members {
+		serves := m.standby && m.started && m.down == 0
+		if serves && (!m.gone || now.withGone().isSafe()) {
+			return Promote, m.id
+		}
+	}
+	settled := votes{all: now.all, gone: tally(departing, 0).gone}
+	if i := slices.IndexFunc(departing, func(m member) bool { return m.votes }); i >= 0 && !settled.isSafe() {
+		return Demote, departing[i].id
+	}
+	return 0, 0
+}
+
+// byDeparture puts the member that has been down the longest first, and the leader last.
+func byDeparture(a, b member) int {
+	switch {
+	case a.leads:
+		return 1
+	case b.leads:
+		return -1
+	}
+	return cmp.Compare(b.down, a.down)
 }
 
 // runsOn reports whether a member is on the machine of the control plane Node with this name.

@@ -18,6 +18,11 @@ import (
 // certificate is checked against the host of named, from which address was resolved. A failed
 // TLS handshake is a listen.ErrHandshake.
 func Call(ctx context.Context, address, named string, creds credentials.TransportCredentials, method string, request, response any) error {
+	return Visit(address, named, creds, func(conn *grpc.ClientConn) error { return Invoke(ctx, conn, method, request, response) })
+}
+
+// Visit is Call for any use of the connection.
+func Visit(address, named string, creds credentials.TransportCredentials, use func(*grpc.ClientConn) error) error {
 	recorded := recording(creds)
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(recorded), grpc.WithAuthority(serverName(named)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialing.Connect(ctx, address) }))
@@ -25,7 +30,7 @@ func Call(ctx context.Context, address, named string, creds credentials.Transpor
 		return err
 	}
 	defer conn.Close()
-	if err := Invoke(ctx, conn, method, request, response); err != nil {
+	if err := use(conn); err != nil {
 		return cmp.Or(recorded.failed(), err)
 	}
 	return nil

@@ -21,6 +21,7 @@ type Seat struct {
 	PeerURLs []string       `json:"peerURLs"`          // of the other members
 	Founder  bool           `json:"founder,omitempty"` // the operator has chosen this data to start the cluster again
 	First    bool           `json:"first,omitempty"`   // the operator has chosen this single server to grow into a cluster
+	Former   uint64         `json:"former,omitempty"`  // the removed member in whose place the node joins again
 }
 
 // Load returns the seat of the data directory dir. It is zero if there is none, or it cannot be read.
@@ -57,6 +58,13 @@ func Appoint(dir string) error { return Seat{PeerURLs: Load(dir).PeerURLs, Found
 
 // MakeFirst lets the single server in dir start a cluster without waiting for the other nodes.
 func MakeFirst(dir string) error { return Seat{First: true}.save(dir) }
+
+// Return records that the node joins again in place of member former, until Take knows the other members.
+func Return(dir string, former uint64) error {
+	s := Load(dir)
+	s.Former, s.Founder, s.First = former, false, false
+	return s.save(dir)
+}
 
 // save writes only if something has changed.
 func (s Seat) save(dir string) error {

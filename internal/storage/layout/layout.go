@@ -40,6 +40,7 @@ const (
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
+	BeforeRejoin   = "before-rejoin"          // the database of a node that joins again by itself, until it has caught up
 	Purged         = "purged"                 // the last purge whose values were erased from the database and the Raft log
 	Certificates   = "fixtures"               // self-signed certificates, where etcd keeps them
 	Snapshots      = "snapshots"              // the default location of scheduled backups
@@ -74,7 +75,7 @@ const (
 	Claimed = Raft + "/claimed"
 
 	// Removed says that the cluster has removed the node, whose Raft log often ends before that entry.
-	// Such a node starts only if it is forced.
+	// Such a node starts only if it is forced, or may join again. The file is empty, or has Unexplained.
 	Removed = Raft + "/removed"
 
 	// ForceUsed says that --force-new-cluster has been in the settings ever since it was obeyed or refused.
@@ -85,6 +86,15 @@ const (
 	// answering are gone, and only their proxies are left. It counts for one start.
 	ForceConfirmed = Raft + "/force-new-cluster.confirmed"
 )
+
+// Unexplained is the content of Removed until the node has asked its cluster for the reason.
+const Unexplained = "the cluster has not told this node why\n"
+
+// AwaitsReason reports whether the node in dir was removed, and finds out at its next start whether it may join again.
+func AwaitsReason(dir string) bool {
+	text, _ := os.ReadFile(filepath.Join(dir, Removed)) // a node without the file was not removed
+	return string(text) == Unexplained
+}
 
 // Restored lists the entries that a restore may create.
 var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, Seat, NodeMarker, Raft, NewRaft}
