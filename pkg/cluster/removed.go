@@ -111,7 +111,7 @@ func (r rejoiner) askReason(ctx context.Context) (string, error) {
 	id := r.set.identity
 	targets := addresses(slices.Concat(r.set.Join, seat.Load(r.dir).PeerURLs))
 	err := errors.New("no member that has a leader answers")
-	for _, p := range r.sight(ctx, targets, profile{}).of(profile{Cluster: id.Cluster}).nodes() {
+	for _, p := range sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: id.Cluster}).nodes() {
 		if !p.serves() {
 			continue
 		}

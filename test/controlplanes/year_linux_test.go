@@ -45,7 +45,8 @@ func TestYear(t *testing.T) {
 		if !r.k3s {
 			r.nodes[0].upgrade()
 		}
-		for _, step := range []func(){y.rewire, y.replaceDead, y.renewRunning, y.reinstall, y.changeAddresses, y.loseTwo, y.loseAll} {
+		steps := []func(){y.rewire, y.rebootAll, y.replaceDead, y.renewRunning, y.reinstall, y.changeAddresses, y.loseTwo, y.loseAll}
+		for _, step := range steps {
 			step()
 			y.check("keelson")
 			r.awaitHealth()
@@ -148,6 +149,23 @@ func (y *year) rewire() {
 	}
 	n.says(status, "API on this machine may be down", "Run "+y.repair+" here")
 	n.does(y.repair)
+}
+
+// rebootAll plays a cloud controller, which deletes the Node of each machine while it is off. The kubelet registers the
+// Node again through the machine's own kube-apiserver, so that must serve first. Nobody runs a command of keelson.
+func (y *year) rebootAll() {
+	for i, n := range y.nodes {
+		other := y.nodes[(i+1)%len(y.nodes)]
+		other.until(keelsonctl + `get --prefix .keelson/nodes/ | grep '"node":"` + n.name + `"'`)
+		n.kill()
+		other.until("kubectl delete --ignore-not-found node " + n.name)
+		other.until(status + " | grep 'was removed, because its Node " + n.name + "'")
+		n.boot()
+		y.awaitAPIs()
+		n.register()
+		n.until(keelsonctl + "member list | grep -c 'false$' | grep 3")
+		other.until(status + " | grep 'has rejoined: its Node " + n.name + "'")
+	}
 }
 
 func (y *year) replaceDead() {

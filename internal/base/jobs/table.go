@@ -132,7 +132,7 @@ var actions = []Row{{
 	Without: "The work keeps failing, which `keelson status` reports.",
 }, {
 	Job: PromoteLearner, Action: true, Page: "cluster.md",
-	Trigger: "A node has joined with `--join`, and has caught up.",
+	Trigger: "A node has joined with `--join`, and has caught up. Or the deleted Node of a member without a vote is back.",
 	Changes: "It gets its vote.",
 	Without: "The node waits for `etcdctl member promote`.",
 }, {
@@ -148,12 +148,12 @@ var actions = []Row{{
 }, {
 	Job: DeletedNode, Action: true, Page: "join.md",
 	Trigger: "The Kubernetes Node of a member is deleted.",
-	Changes: "The member is removed.",
+	Changes: "The member is removed once it is down. While it runs it keeps serving, but may lose its vote until its Node is back.",
 	Without: "The member stays until you run `keelson member remove`.",
 }, {
 	Job: Rejoin, Action: true, Page: "join.md",
 	Trigger: "This node starts, and learns that it was removed because its Node was deleted.",
-	Changes: "It sets its data aside, and joins again.",
+	Changes: "It joins again, and deletes its old database once it has caught up.",
 	Without: "The node stays out until you run `keelson join --rejoin`.",
 }, {
 	Job: DeadSessions, Action: true, Page: "postgres.md", Monitored: true,
