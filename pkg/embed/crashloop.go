@@ -2,6 +2,7 @@ package embed
 
 import (
 	"cmp"
+	"errors"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/datastore"
 )
 
 // beginRun records that the server is about to serve. A start that fails earlier sends no heartbeat, and so does not count.
@@ -28,6 +30,14 @@ func (s *Server) beginRun() {
 		crashes, _ := s.run.Loop()
 		return float64(crashes.Count)
 	}))
+}
+
+// endRun records how the server has ended. A removal is no crash: the node stays out, or starts again to rejoin.
+func (s *Server) endRun(cause error) {
+	if errors.Is(cause, datastore.ErrRemoved) {
+		cause = nil
+	}
+	s.run.End(cause)
 }
 
 // crashLoop returns nil unless the server is in a crash loop.

@@ -220,7 +220,7 @@ func (s *Server) supervise(ctx context.Context) {
 	case err = <-s.failed:
 		s.log.WithError(err).Error("stopping after a failure")
 	}
-	s.run.End(err) // first, because a supervisor may kill a slow shutdown
+	s.endRun(err) // first, because a supervisor may kill a slow shutdown
 	stopErr := s.shutdown()
 	if err != nil && !errors.Is(stopErr, err) {
 		stopErr = errors.Join(err, stopErr)
