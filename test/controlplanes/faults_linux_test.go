@@ -76,7 +76,7 @@ func TestKills(t *testing.T) {
 func (r *rig) endCrashLoops() {
 	for _, n := range r.nodes {
 		if out, _ := n.try(status); strings.Contains(out, n.name+" keeps crashing") {
-			n.run("systemctl restart keelson")
+			n.run("systemctl stop keelson; systemctl start keelson")
 		}
 	}
 }
