@@ -109,7 +109,6 @@ func launch(ctx context.Context, cfg Config) (*Server, error) {
 		s.traces.stop()
 		return nil, err
 	}
-	s.beginRun()
 	s.serve()
 	s.logWarnings()
 	if s.backend.node == nil {
@@ -201,7 +200,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.logIfEmpty()
-	return s.build()
+	if err := s.build(); err != nil {
+		return err
+	}
+	s.beginRun()
+	return nil
 }
 
 // deriveID derives a member or cluster id from a name. Invariant: never 0,
