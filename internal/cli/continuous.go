@@ -76,12 +76,23 @@ func LocationOfBackup(ctx context.Context, address string) []objstore.Store {
 	address = strings.TrimPrefix(address, "file://")
 	if _, scheduled := inventory.ParseFile(address); scheduled {
 		address, _ = path.Split(address)
+	} else if isSingleFile(address) {
+		return nil
 	}
 	in, err := OpenStore(ctx, address)
 	if err != nil {
 		return nil
 	}
 	return []objstore.Store{in}
+}
+
+// isSingleFile reports whether an address names a file or an object, below which nothing can be listed.
+func isSingleFile(address string) bool {
+	if objstore.IsS3(address) {
+		return strings.HasSuffix(strings.TrimSuffix(address, agekey.Suffix), ".db")
+	}
+	info, err := os.Stat(address)
+	return err != nil || !info.IsDir()
 }
 
 // isObject reports whether an s3:// URL names an object that can be read.

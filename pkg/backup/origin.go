@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -65,8 +66,8 @@ type origin struct {
 
 func (o *origin) unconfirmed() bool { return o.verdict.Lost.ID != "" }
 
-// checkOrigin decides whether the backups are unconfirmed. A place that cannot be listed changes
-// nothing, since the credentials may only allow writing.
+// checkOrigin decides whether the backups are unconfirmed. A denied listing changes nothing, since the
+// credentials may only allow writing. After another failure, new data must not pass for the first in the place.
 func (b *Backups) checkOrigin(ctx context.Context) error {
 	if b.opt.Origin == nil {
 		return nil
@@ -87,6 +88,9 @@ func (b *Backups) checkOrigin(ctx context.Context) error {
 	}
 	if listErr == nil {
 		b.follow(ctx, inventory.Parse(slices.Values(slices.Concat(names, hidden))).Judge(b.origin.data))
+	}
+	if unjudged := !b.origin.checked && !b.origin.data.Began.IsZero(); unjudged && !objstore.IsDenied(listErr) {
+		return listErr
 	}
 	return nil
 }

@@ -161,3 +161,17 @@ func TestSecondLoss(t *testing.T) {
 		})
 	}
 }
+
+// TestLostDataWhileUnlisted: a backup of the new data must not get a regular name because the earlier ones cannot be seen.
+func TestLostDataWhileUnlisted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, "@every 1h", "2")
+		f.serve(t, "a", ourID, 2, time.Now())
+		saved := f.regular(t)
+		f.opt.Place = &unlisted{Directory(f.dir), time.Now().Add(90 * time.Minute)}
+		f.serve(t, "a", otherID, 2, time.Now())
+		if !slices.Equal(f.regular(t), saved) {
+			t.Errorf("the backups are %q, want %q", f.regular(t), saved)
+		}
+	})
+}

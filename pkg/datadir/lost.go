@@ -26,8 +26,8 @@ func checkLost(ctx context.Context, dir string) error {
 		return nil
 	}
 	if layout.Lacks(dir, layout.Database) {
-		if history, _ := archive.InDirectory(dir).List(ctx); len(history) == 0 && !served(dir) {
-			return nil
+		if history, err := archive.InDirectory(dir).List(ctx); len(history) == 0 && !served(dir) {
+			return err
 		}
 		return fmt.Errorf("%w: %s is missing, but the other files show that the directory has had data: put the database back. If it is lost, or to start empty on purpose, move everything in %s aside; then restore a backup (docs/restore.md), or start again. A cluster member must be replaced instead (docs/cluster.md)",
 			eventlog.ErrCorrupt, path, dir)

@@ -5,12 +5,14 @@ package durable
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/base/listing"
 	"github.com/keelson-io/keelson/internal/base/paced"
 )
 
@@ -95,11 +97,17 @@ func Rewrite(path string) error {
 }
 
 // Match returns the paths of the files in dir whose names match pattern. Unlike
-// filepath.Glob it takes the name of dir as it is.
+// filepath.Glob it takes the name of dir as it is, and fails if dir exists but cannot be listed.
 func Match(dir, pattern string) ([]string, error) {
-	paths, err := fs.Glob(os.DirFS(dir), pattern)
+	if dir == "" {
+		return nil, nil
+	}
+	paths, err := listing.Glob(os.DirFS(dir), pattern)
 	for i, name := range paths {
 		paths[i] = filepath.Join(dir, name)
 	}
-	return paths, err
+	if err != nil {
+		return paths, fmt.Errorf("%s: %w", dir, err)
+	}
+	return paths, nil
 }

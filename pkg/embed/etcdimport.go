@@ -105,7 +105,11 @@ func (s *settings) openEtcd(ctx context.Context) (*etcdfile.Reader, error) {
 	}
 	log := filepath.Join(s.etcd, etcddir.Log)
 	if dir := s.Cluster.WALDir; dir != "" { // etcd had its log there, if it was told so, too
-		if files, err := durable.Match(dir, "*.wal"); err == nil && len(files) > 0 {
+		files, err := durable.Match(dir, "*.wal")
+		if err != nil {
+			return nil, errors.Join(err, src.Close())
+		}
+		if len(files) > 0 {
 			log = dir
 		}
 	}

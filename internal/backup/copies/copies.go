@@ -67,7 +67,10 @@ func Purge(ctx context.Context, dir string, purges, before purge.List, lookUp Lo
 			left[path] = Remains{err.Error(), slices.DeleteFunc(slices.Clone(purges), unaffected)}
 		}
 	}
-	repairs, _ := durable.Match(dir, layout.BeforeRepair+"*") // the server runs in dir
+	repairs, err := durable.Match(dir, layout.BeforeRepair+"*")
+	if err != nil { // Kept has then found nothing either
+		left[dir] = Remains{Reason: "it cannot be searched for copies: " + err.Error()}
+	}
 	for _, path := range repairs {
 		if info, err := os.Stat(path); err != nil || info.ModTime().Before(purges.LastRequested().Time) {
 			left[path] = Remains{Reason: "it has the damaged files from before a repair"}

@@ -139,20 +139,24 @@ func (r *Reader) decode(o Object, text []byte) error {
 	return nil
 }
 
-// Find returns the purges in a location that apply to a backup of a series, if w restores it now. Backups can be
-// read without a listing, so a location that allows none has no purges.
+// Find returns the purges in a location that apply to a backup of a series, if w restores it now.
+// With an error, it returns those that it could find.
 func (r *Reader) Find(ctx context.Context, in objstore.Store, series string, w lineage.Writer) (purge.List, error) {
-	names, _ := Briefly(ctx, func(ctx context.Context) ([]string, error) { return in.List(ctx, inventory.HiddenPrefix) })
+	names, err := Briefly(ctx, func(ctx context.Context) ([]string, error) { return in.List(ctx, inventory.HiddenPrefix) })
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be listed: %w", in, err)
+	}
 	objects := Objects(names)
 	if len(objects) == 0 {
 		return nil, nil
 	}
-	records, _ := Briefly(ctx, func(ctx context.Context) (lineage.Records, error) { // a series' own purges need no records
+	records, recordsErr := Briefly(ctx, func(ctx context.Context) (lineage.Records, error) { // a series' own purges need no records
 		return lineage.Read(ctx, in, names, nil)
 	})
 	objects = slices.DeleteFunc(objects, func(o Object) bool {
 		restored := lineage.Record{Parent: series, Writer: w, Since: o.Requested()} // after the purge, whatever the clock says
 		return !records.Inherits(restored, o.Series, o.Requested())
 	})
-	return r.Read(ctx, in, objects, nil)
+	found, err := r.Read(ctx, in, objects, nil)
+	return found, cmp.Or(err, recordsErr)
 }

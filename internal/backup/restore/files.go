@@ -75,6 +75,8 @@ func GiveToOwner(to driver.Offline, walDir string) error {
 		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != layout.WAL && e.Name() != "lost+found" }) {
 			err = errors.Join(err, os.Chown(walDir, int(owner.Uid), int(owner.Gid)))
 		}
+	} else if !errors.Is(readErr, fs.ErrNotExist) {
+		err = errors.Join(err, readErr)
 	}
 	if err != nil {
 		return fmt.Errorf("the new files belong to root: give them to the owner of %s before you start keelson: %w", to, err)

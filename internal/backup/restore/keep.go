@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/listing"
 	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -102,8 +103,8 @@ func copyTree(from *os.Root, name string, to *os.Root, target string) error {
 			return err
 		}
 		defer wal.Close()
-		if segments, _ := fs.Glob(wal.FS(), "*.wal"); len(segments) == 0 {
-			return nil
+		if segments, err := listing.Glob(wal.FS(), "*.wal"); len(segments) == 0 {
+			return err
 		}
 		from, name = wal, "."
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/listing"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
@@ -107,7 +108,8 @@ func readUnit(names []string, instance string) (unit map[string][]string, err er
 			if info, err := fs.Stat(Root, file); err == nil && info.Size() > 0 { // not masked
 				files[""] = file
 			}
-			dropIns, _ := fs.Glob(Root, file+".d/*.conf") // the pattern is valid
+			dropIns, listErr := listing.Glob(Root, file+".d/*.conf")
+			err = errors.Join(err, listErr)
 			for _, dropIn := range dropIns {
 				files[path.Base(dropIn)] = dropIn
 			}

@@ -67,16 +67,17 @@ func findPurges(ctx context.Context, cmd *cobra.Command, job *restore.Job, from 
 	return lost
 }
 
+// hasHistory is also true if the history cannot be listed, since a restore must then keep a copy, or warn.
 func hasHistory(ctx context.Context, at cli.Location) bool {
 	history := at.Data.History()
 	if history == nil {
 		return false
 	}
-	segments, _ := history.List(ctx) // replaced data is often damaged
+	segments, err := history.List(ctx)
 	maps.DeleteFunc(segments, func(name string, _ int64) bool {
 		return strings.HasPrefix(name, protection.BlobPrefix) || strings.HasPrefix(name, ledger.BlobPrefix)
 	})
-	return len(segments) > 0
+	return len(segments) > 0 || err != nil
 }
 
 // warnOfQuota warns if a server with this --quota-backend-bytes may refuse to add to the data.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/storage/s3config"
+	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 const (
@@ -90,7 +91,10 @@ func (k k3s) variables(service string) (all options, _ error) {
 }
 
 func (k k3s) configFiles() (all options, err error) {
-	dropIns, _ := filepath.Glob(k.Root + k3sConfig + ".d/*") // the pattern is valid
+	dropIns, err := durable.Match(k.Root+k3sConfig+".d", "*")
+	if err != nil {
+		return nil, err
+	}
 	for _, file := range append([]string{k3sConfig}, dropIns...) {
 		file = strings.TrimPrefix(file, k.Root)
 		isYAML := slices.Contains([]string{".yaml", ".yml"}, strings.ToLower(filepath.Ext(file)))
