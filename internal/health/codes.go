@@ -136,6 +136,7 @@ const (
 	CodeRestored               = Code(notice.OwnRestore)
 	CodeRestoredForeign        = Code(notice.ForeignRestore)
 	CodeInterimData            = Code(notice.Interim)
+	CodeNewerBackup            = Code(notice.Unrestored)
 	CodeRollback               = Code(notice.Rollback)
 	CodeCopyBehind             = Code(notice.Behind)
 	CodeOriginUnknown     Code = "origin-unknown"
@@ -499,6 +500,10 @@ var codeTable = []struct {
 		{
 			CodeInterimData, problem, "Other data was served while this data was away, and the writes to it are missing here.",
 			"Return to the other data, or run `keelson status --acknowledge`.", "restore-at-startup.md",
+		},
+		{
+			CodeNewerBackup, problem, "A backup has writes that a restore at startup has missed. It does not expire meanwhile.",
+			"Restore that backup, or run `keelson status --acknowledge` to let it expire.", "restore-at-startup.md#a-newer-backup",
 		},
 		{
 			CodeRollback, problem, "The data lacks writes that its own backup has.",

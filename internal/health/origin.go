@@ -83,7 +83,8 @@ func (r *Report) judgeOrigin() {
 						"If it replaces that one, "+howToRestore(open)+atStake(open))
 			default:
 				text, next := r.explain(open)
-				if open.Kind == notice.Rollback && len(r.Nodes) > 1 && filepath.IsAbs(open.Backup) {
+				namesLater := open.Kind == notice.Rollback || open.Kind == notice.Unrestored
+				if namesLater && len(r.Nodes) > 1 && filepath.IsAbs(open.Backup) {
 					text += " That backup is on " + n.Label() + "."
 				}
 				if n.Origin.Mixed && n.Backup != nil {
@@ -166,6 +167,8 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 		return fmt.Sprintf("The data was rolled back: it lacks writes that its backup has, until %s (revision %d). "+
 				"Clients were made to list again.", state, n.Revision),
 			"To return to that state, " + howToRestore(n) + atStake(n)
+	case notice.Unrestored:
+		return explainUnrestored(n)
 	case notice.Interim:
 		how := "restore its backup with the ID " + n.Series + ", if keelson snapshot list shows one."
 		if n.Backup != "" {
@@ -178,6 +181,30 @@ func (r *Report) explain(n notice.Notice) (text, next string) {
 		return fmt.Sprintf("keelson found no data %s ago, and restored a backup of %s: %s. It has no writes after %s.", ago, n.Origin, n.Backup, state),
 			"If that is the wrong data, stop keelson, correct its settings, and run keelson restore or keelson reset." + atStake(n)
 	}
-	return fmt.Sprintf("keelson found no data %s ago, and restored %s, whose origin is %s. Any writes after %s are lost.", ago, n.Backup, n.Origin, state),
+	loss := "Any writes after " + state + " are lost."
+	if r.hasNewerBackup() {
+		loss = "It has no writes after " + state + "."
+	}
+	return fmt.Sprintf("keelson found no data %s ago, and restored %s, whose origin is %s. %s", ago, n.Backup, n.Origin, loss),
 		"If the data still exists, as on a volume that is not mounted, stop keelson and put it back." + atStake(n)
+}
+
+func (r *Report) hasNewerBackup() bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool {
+		return n.Origin != nil && slices.ContainsFunc(n.Origin.Notices, func(o notice.Notice) bool { return o.Kind == notice.Unrestored })
+	})
+}
+
+func explainUnrestored(n notice.Notice) (text, next string) {
+	const kept = " It does not expire until you decide."
+	name := n.Backup
+	if n.Timeline != 0 {
+		name = fmt.Sprintf("timeline %d of %s", n.Timeline, n.Backup)
+	}
+	if n.Damaged {
+		return "The restore at startup passed over a damaged backup, which may have later writes: " + name + "." + kept,
+			"If you can put an intact copy in its place, " + howToRestore(n) + atStake(n)
+	}
+	return fmt.Sprintf("A backup has writes that the restore at startup missed, until %s (revision %d): %s.%s", stateOf(n), n.Revision, name, kept),
+		"To return to that state, " + howToRestore(n) + atStake(n)
 }

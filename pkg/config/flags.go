@@ -177,7 +177,7 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is written to the continuous backup")
 	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
-	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the continuous backup, or the newest snapshot if none is configured, before serving; fail if the backup cannot be read")
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the newest sound backup, continuous or snapshot; do not start while a newer one cannot be read")
 	f.StringVar(&b.RestoreOrigin, "restore-origin", "", "`whose` backups --restore-if-empty may restore: own for only this machine's, or any (default any)")
 	f.StringVar(&b.MachineName, "machine-name", "", "`name` that identifies this machine in backups; it must be unique to the machine and its replacements (default: the host name, machine ID and network adapters together)")
 	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files (default none)")

@@ -28,7 +28,7 @@ func useRestore(timeline, revision int64) string {
 
 // withLastRestorable adds the state at which err has stopped s.
 func (s *Source) withLastRestorable(err error) error {
-	return advice.Hint(err, "; the last revision before it that can be restored is %d, from %s: %s",
+	return advice.Hint(stoppedError{err, s.state.Revision}, "; the last revision before it that can be restored is %d, from %s: %s",
 		s.state.Revision, s.Time.Format(time.RFC3339), useRestore(s.Timeline, s.state.Revision))
 }
 

@@ -83,6 +83,9 @@ func (s *Shipper) attach(ctx context.Context) error {
 	if reason, err = s.compareNewest(ctx, newest, reason); err != nil {
 		return err
 	}
+	if reason == reasonRestored && s.Replaced != nil {
+		s.Replaced(ctx, newest)
+	}
 	if previous := newest; reason != "" {
 		if newest, err = s.fork(ctx, b, newest.Number+1, reason); err != nil {
 			return err

@@ -74,6 +74,9 @@ type Options struct {
 	// batch. Compare reports whether the data lacks writes of last, and may write to Store.
 	Compare func(ctx context.Context, last Timeline, diverged bool) (lacks bool, err error)
 
+	// Replaced, if set, is called before restored data begins a timeline after last.
+	Replaced func(ctx context.Context, last Timeline)
+
 	KeepAll func() bool               // if set and true, nothing expires
 	Held    func(timeline int64) bool // the same for one timeline
 

@@ -39,7 +39,8 @@ type location struct {
 	listed  bool    // Keeper.mu
 	synced  string  // Keeper.mu; the data for which a record was last offered
 
-	names []string // Keeper.mu; the last listing
+	names  []string // Keeper.mu; the last listing
+	unread error    // Keeper.mu; why the last attempt has not got all names and records
 }
 
 // NewKeeper returns a keeper for two locations, either of which may be nil. known is the record in the data
@@ -74,6 +75,13 @@ func (k *Keeper) HasRead(in objstore.Store, data string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.locations[in].listed && k.locations[in].synced == data
+}
+
+// Unread returns why Catalog may lack some of a location's content. Sync tolerates a denial, but a deletion must not.
+func (k *Keeper) Unread(in objstore.Store) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.locations[in].unread
 }
 
 // Sync reads a location, and stores the record of the data with this name unless it is there.
@@ -142,7 +150,12 @@ func (k *Keeper) readOthers(ctx context.Context, except objstore.Store) {
 	}
 }
 
-func (k *Keeper) read(ctx context.Context, in objstore.Store) error {
+func (k *Keeper) read(ctx context.Context, in objstore.Store) (err error) {
+	defer func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.locations[in].unread = err
+	}()
 	names, err := List(ctx, in, in == k.snapshots)
 	if err != nil {
 		return err
@@ -173,8 +186,7 @@ func List(ctx context.Context, in objstore.Store, snapshots bool) (names []strin
 // adopt makes r the current record. The caller holds mu.
 func (k *Keeper) adopt(ctx context.Context, r Record) error {
 	k.current = r
-	c := k.catalog()
-	k.notices = append(c.Notices(r.Series), c.Neighbors(r.Series)...)
+	k.notices = k.catalog().Open(r)
 	if k.dir == "" || k.saved == r.Seq {
 		return nil
 	}

@@ -20,7 +20,7 @@ const LeastKept = 3
 //
 // The grace period is as long as the retention. Another writer may be the original of a clone, and only offline.
 func (c Catalog) Expired(r Record, count int, age time.Duration, now time.Time) (expired []inventory.Snapshot) {
-	past := c.past(r)
+	past, open := c.past(r), c.Open(r)
 	old := slices.DeleteFunc(slices.Clone(c.Inventory.Snapshots), func(s inventory.Snapshot) bool { return !slices.Contains(past, s.ID) })
 	last := make(map[string]inventory.Snapshot)
 	for _, s := range old {
@@ -36,7 +36,7 @@ func (c Catalog) Expired(r Record, count int, age time.Duration, now time.Time) 
 		if c.wroteAny(s.ID, r.Writer.Is) {
 			spared = grace && s == last[s.ID]
 		}
-		if (tooMany || tooOld) && !spared && !c.Holds(r.Series, s) {
+		if (tooMany || tooOld) && !spared && !Holds(open, s) {
 			expired = append(expired, s)
 		}
 	}
@@ -58,6 +58,9 @@ const keptRecords = 8
 
 // obsolete returns the records of own's writer and of its past that nothing needs.
 func (c Catalog) obsolete(own Record) Records {
+	if len(c.Unrestored(own)) > 0 { // the records link the data to those snapshots
+		return nil
+	}
 	past := c.past(own)
 	all := c.filter(func(r Record) bool { return own.Writer.Is(r.Writer) || slices.Contains(past, r.Series) })
 	recent := append([]string{own.Series}, past[:min(len(past), keptRecords-1)]...) // a cluster has several records for each

@@ -112,10 +112,3 @@ func (c Catalog) withNotice(r Record, n notice.Notice, base int64, again bool) (
 	r.Notices = append(slices.Clip(r.Notices), n)
 	return r, true
 }
-
-// Holds reports whether an open notice of a series sends the operator to a snapshot, which must not expire meanwhile.
-func (c Catalog) Holds(series string, s inventory.Snapshot) bool {
-	return slices.ContainsFunc(c.Notices(series), func(n notice.Notice) bool {
-		return n.Series == s.ID && (n.Revision == s.Revision || n.Kind == notice.Interim)
-	})
-}

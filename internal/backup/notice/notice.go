@@ -18,6 +18,7 @@ const (
 	Shared         Kind = "shared-location"  // another store has snapshots in the same location
 	Rollback       Kind = "rollback"         // the store's own backup has writes that the data lacks
 	Behind         Kind = "copy-behind"      // the backup of another copy of the data has such writes
+	Unrestored     Kind = "newer-backup"     // a backup has writes that a restore at startup has missed
 )
 
 // Notice is a fact that a server reports until the operator acknowledges it.
@@ -33,9 +34,12 @@ type Notice struct {
 	Base    int64 `json:"base_revision,omitempty"`
 	Changed *int  `json:"changed_keys,omitempty"` // by those writes; only in reports
 
-	// Only for Rollback and Behind.
+	// Only for Rollback, Behind and Unrestored.
 	Revision int64 `json:"revision,omitempty"` // of that backup
 	Timeline int64 `json:"timeline,omitempty"` // 0 for a snapshot
+	Damaged  bool  `json:"damaged,omitempty"`  // it cannot be restored as it is
+
+	Skipped string `json:"skipped,omitempty"` // the name of the newest snapshot that a restore has found damaged
 }
 
 // Key identifies the notice on all servers.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
@@ -47,6 +48,23 @@ func (e *RivalError) Error() string {
 	return fmt.Sprintf("%s has the highest revision, but %s was made later", e.NewestFile, e.RivalFile)
 }
 
+func (b *Backups) rivalError(newest, rival inventory.Snapshot) error {
+	return &RivalError{Newest: newest, Rival: rival, NewestFile: b.Files[newest], RivalFile: b.Files[rival]}
+}
+
+// CheckRival returns a RivalError if the snapshots of a store have two histories.
+func (b *Backups) CheckRival(store lineage.Record) error {
+	if newest, rival := b.Snapshot(store, time.Time{}); rival.ID != "" {
+		return b.rivalError(newest, rival)
+	}
+	return nil
+}
+
+// IsNewer reports whether a snapshot is newer than a state of the continuous backup.
+func IsNewer(s inventory.Snapshot, state *continuous.Source) bool {
+	return s.Revision > state.State().Revision && !s.Time.Before(state.Time)
+}
+
 // Pick returns the newer of a store's snapshot and continuous backup.
 func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
 	p, err = b.readLog(ctx, r)
@@ -55,7 +73,7 @@ func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
 	}
 	best, rival := b.newestSnapshot(r)
 	if state := p.State; state != nil {
-		if r.IsExact() || rival.ID != "" || best.Revision <= state.State().Revision || best.Time.Before(state.Time) {
+		if r.IsExact() || rival.ID != "" || !IsNewer(best, state) {
 			return p, nil
 		}
 		if !r.KeepLog {
@@ -67,7 +85,7 @@ func (b *Backups) Pick(ctx context.Context, r Request) (p Picked, err error) {
 	case r.IsExact():
 		return p, ErrNeedsLog
 	case rival.ID != "":
-		return p, &RivalError{Newest: best, Rival: rival, NewestFile: b.Files[best], RivalFile: b.Files[rival]}
+		return p, b.rivalError(best, rival)
 	case best.ID == "":
 		return p, ErrTooEarly
 	}

@@ -93,15 +93,19 @@ func (s *Service) readLocations(ctx context.Context) (*found, error) {
 	if err != nil {
 		return nil, err
 	}
-	var inDir listed
+	inDir, err := s.list(ctx, s.snapshotStore)
+	switch {
+	case err == nil:
+	case f.Log == nil:
+		return nil, err
+	case IsDeadDisk(err), errors.Is(err, lineage.ErrDamaged): // lineage.Holds keeps the newer snapshots that turn up
+		s.Log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
+	default:
+		return nil, advice.Hint(err, ". Its snapshots may be newer than the continuous backup. "+
+			"If they are gone for good, stop keelson and run keelson restore %s", shellquote.Word(f.LogAt))
+	}
 	var timelines []lineage.Timeline
-	if f.Log == nil {
-		inDir, err = s.list(ctx, s.snapshotStore)
-	} else {
-		inDir, err = within(ctx, sideTimeout, func(ctx context.Context) (listed, error) { return s.list(ctx, s.snapshotStore) })
-		if err != nil { // its disk may have died with the data
-			s.Log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
-		}
+	if f.Log != nil {
 		if f.claim, err = f.Log.LastClaim(ctx); err == nil {
 			timelines, err = f.Log.Origins(ctx)
 		}

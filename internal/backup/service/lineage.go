@@ -64,7 +64,7 @@ func (s *Service) prepareLineage(registry prometheus.Registerer) {
 	}
 	gauge("keelson_restore_unacknowledged", "Above 0 if the data may lack writes because of a restore at startup or a rollback, "+
 		"or because other data was served in its place. keelson status --acknowledge resets it.",
-		notice.OwnRestore, notice.ForeignRestore, notice.Interim, notice.Rollback)
+		notice.OwnRestore, notice.ForeignRestore, notice.Interim, notice.Rollback, notice.Unrestored)
 	gauge("keelson_backup_other_stores", "Number of other stores with snapshots in --snapshot-dir that are not acknowledged.", notice.Shared)
 }
 
@@ -199,6 +199,9 @@ func (s *Service) expireEarlier(ctx context.Context) (removed int, _ error) {
 		return 0, err
 	}
 	if err := s.keeper.Sync(ctx, s.snapshotStore, data); err != nil {
+		return 0, err
+	}
+	if err := s.keeper.Unread(s.snapshotStore); err != nil {
 		return 0, err
 	}
 	c, own := s.keeper.Catalog()

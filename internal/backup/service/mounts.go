@@ -1,7 +1,9 @@
 package service
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,13 +11,35 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 var (
 	fstabEntry = regexp.MustCompile(`(?m)^[ \t]*[^#\s]\S*[ \t]+(/\S+)`)
 	unitEntry  = regexp.MustCompile(`(?m)^[ \t]*Where[ \t]*=[ \t]*(/.*\S)`)
 	mountEntry = regexp.MustCompile(`(?m)^\S+ \S+ \S+ (\S+) (\S+)`) // the mounted directory, and the mount point
+
+	localEntry = regexp.MustCompile(`^[ \t]*(/dev/|(PART)?(UUID|LABEL)=)`)
+	localUnit  = regexp.MustCompile(`(?m)^[ \t]*What[ \t]*=[ \t]*(/dev/|(PART)?(UUID|LABEL)=)`)
 )
+
+// errDiskAbsent marks the error of checkMounted if the mount is a local disk, and so no share that will come back.
+const errDiskAbsent advice.Code = "disk-not-mounted"
+
+// CheckLocation fails if a backup location would look empty although it may not be: it is not mounted, or cannot be examined.
+func CheckLocation(location string) error {
+	if objstore.IsS3(location) {
+		return nil
+	}
+	if err := checkMounted("/", absolute(location)); err != nil {
+		return err
+	}
+	if _, err := os.Stat(location); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
 
 // checkMounted fails if path is below an absent mount that fstab or a systemd unit configures. Such a
 // location looks empty. root is / except in tests.
@@ -30,7 +54,11 @@ func checkMounted(root, path string) error {
 		for _, file := range files {
 			for _, m := range entries(file, entry) {
 				if point := realPath(unescape(m[1])); strings.HasPrefix(realPath(path)+"/", point+"/") && !mounted(root, point) {
-					return fmt.Errorf("%s is on %s, which is not mounted: mount it, or remove it from %s", path, point, file)
+					err := fmt.Errorf("%s is on %s, which is not mounted: mount it, or remove it from %s", path, point, file)
+					if localEntry.MatchString(m[0]) || len(entries(file, localUnit)) > 0 {
+						return advice.Tag(err, errDiskAbsent)
+					}
+					return err
 				}
 			}
 		}

@@ -25,7 +25,7 @@ func TestNoticesOfPod(t *testing.T) {
 		before := lineage.Record{Seq: 1, Series: "a", Writer: c.writer, Notices: c.open}
 		f := &found{claim: continuous.Claim{Stopped: c.stopped}}
 		f.Records = lineage.Records{before}
-		if got := (&Service{writer: c.writer}).notices(f, restore.Source{Source: new(continuous.Source), Origin: before}); len(got) != c.want {
+		if got := (&Service{writer: c.writer}).notices(f, choice{Source: restore.Source{Source: new(continuous.Source), Origin: before}}); len(got) != c.want {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -79,7 +79,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 		defer sealed.Close()
 		size, _ := sealed.Seek(0, io.SeekEnd) // after a failure, so does Decrypt
 		if _, err = temporary(size); err == nil {
-			err = s.keys.Decrypt(paced.NewWriter(file), io.NewSectionReader(sealed, 0, size))
+			err = classifyDecryption(s.keys.Decrypt(paced.NewWriter(file), io.NewSectionReader(sealed, 0, size)))
 		}
 	}
 	if err != nil {
@@ -96,13 +96,23 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error {
 	began := time.Now()
 	startup.Wait(ctx, "restoring the backup in "+s.stores()[0].String())
-	from, done, err := s.open(ctx, f)
+	brief := ctx
+	ctx = objstore.Patient(ctx, func(message string) { // a new attempt would download everything again
+		s.Log.Warn(message)
+		job.Config.ReportWait(ctx, errors.New("it has no data, and waits for its backup location: "+message))
+	})
+	chosen, err := s.open(ctx, f)
 	if err != nil {
 		return err
 	}
+	from := chosen.Source
 	defer from.Close()
-	job.Backup, job.Known, job.Notices = f.Log, f.Catalog, s.notices(f, from)
-	_ = job.FindPurges(ctx, from, s.keys) // the server tries again, and reports a failure
+	job.Backup, job.Known, job.Notices = f.Log, f.Catalog, s.notices(f, chosen)
+	if err := job.FindPurges(brief, from, s.keys); objstore.IsUnreachable(err) {
+		return err
+	} else if err != nil {
+		s.Log.WithError(err).Warn("cannot read the purges beside the backups; the server looks again, and applies those that it finds")
+	}
 	err = job.Run(ctx, from, func(src snapshot.Source, sink *datalog.Sink) error {
 		_, err := snapshot.Copy(ctx, sink, src, nil)
 		return err
@@ -118,7 +128,7 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 	if state, isLog := from.Source.(*continuous.Source); isLog {
 		log = log.WithField("timeline", state.Timeline)
 	}
-	log.Info(done)
+	log.Info(chosen.message)
 	if len(job.Notices) > 0 {
 		log.Warn("the restored data may lack writes: check it, and run keelson status --acknowledge")
 	}
@@ -127,68 +137,38 @@ func (s *Service) restore(ctx context.Context, job *restore.Job, f *found) error
 
 // notices returns what the restored server reports. A pod without a volume restores at every start,
 // and has lost nothing if its predecessor stopped normally.
-func (s *Service) notices(f *found, from restore.Source) []notice.Notice {
-	n := notice.Notice{Kind: notice.OwnRestore, Series: from.Origin.Series, Origin: from.Origin.Origin(), Time: time.Now(), Backup: from.Address, State: from.Time}
-	n.Base = from.State().Revision
-	open := from.Notices(f.Catalog)
-	state, isLog := from.Source.(*continuous.Source)
-	switch relation := f.Relation(s.writer, from.Origin.Series); {
-	case from.IsBlank():
+func (s *Service) notices(f *found, from choice) []notice.Notice {
+	if from.IsBlank() {
 		return nil
+	}
+	n := notice.Notice{Kind: notice.OwnRestore, Series: from.Origin.Series, Origin: from.Origin.Origin(), Time: time.Now(), Backup: from.Address, State: from.Time}
+	n.Base, n.Skipped = from.State().Revision, f.Inventory.File(from.skipped)
+	open := append(from.Notices(f.Catalog), f.missedTimelines(from)...)
+	state, isLog := from.Source.Source.(*continuous.Source)
+	complete := isLog && len(state.Warnings) == 0 && f.claim.Stopped && n.Skipped == ""
+	switch relation := f.Relation(s.writer, from.Origin.Series); {
 	case relation == lineage.OtherMachine, relation == lineage.OtherPlace:
 		n.Kind = notice.ForeignRestore
-	case isLog && len(state.Warnings) == 0 && f.claim.Stopped && s.writer.IsPod():
+	case complete && s.writer.IsPod():
 		return open
 	}
 	return append(slices.DeleteFunc(open, func(o notice.Notice) bool { return o.Kind == n.Kind }), n)
 }
 
-// open returns the chosen backup, and the message for its restore.
-func (s *Service) open(ctx context.Context, f *found) (none restore.Source, done string, _ error) {
-	if f.start.Decide() == lineage.StartOver {
-		return restore.Blank(), "starting without data: the store was reset, and has had no backup since", nil
-	}
-	log := s.Log.WithField("origin", f.start.Origin())
-	if f.Log != nil {
-		log = log.WithField("backup", f.LogAt)
-		log.Info("there is no data; reading the continuous backup")
-		if err := f.Log.CheckMounted(ctx, s.Location.Directory()); err != nil {
-			return none, "", err
+// missedTimelines returns a notice for each timeline whose last writes cannot be restored, and may be later than from.
+func (f *found) missedTimelines(from choice) (all []notice.Notice) {
+	state, isLog := from.Source.Source.(*continuous.Source)
+	for i, t := range f.Timelines {
+		withoutCopy := isLog && t.Number > state.Timeline && t.Revision > state.State().Revision
+		if withoutCopy || from.damagedLog && i == len(f.Timelines)-1 { // damage can hide where a timeline ends
+			all = append(all, notice.Notice{
+				Kind: notice.Unrestored, Series: t.Series, Origin: f.Of(t.Series).Origin(), Backup: f.LogAt, Timeline: t.Number,
+				State: t.Newest, Revision: t.Revision, Base: from.State().Revision, Damaged: true,
+				Time: t.Newest.Add(time.Duration(t.Number) * time.Millisecond), // gives each timeline its own key
+			})
 		}
 	}
-	query := continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}}
-	picked, err := f.Pick(ctx, restore.Request{Query: query, Store: f.start.Record, KeepLog: true})
-	if errors.As(err, new(*restore.RivalError)) {
-		err = fmt.Errorf("%w: pass the right one to keelson restore", err)
-	}
-	if err != nil {
-		return none, "", err
-	}
-	state := picked.State
-	if picked.File != "" {
-		log := log.WithField("backup", picked.File)
-		log.Info("there is no data; reading the newest snapshot")
-		file, err := s.openSnapshot(ctx, picked.File)
-		fallsBack := err != nil && state != nil && !objstore.IsUnreachable(err) // the caller waits for a bucket
-		if state != nil && !fallsBack {
-			_ = state.Close() // a temporary file
-		}
-		if err == nil {
-			return restore.FromFile(file, picked.File, f.Catalog), "restored the snapshot", nil
-		}
-		if !fallsBack {
-			return none, "", fmt.Errorf("%s: %w; to use another snapshot, pass it to keelson restore", picked.File, err)
-		}
-		// It may be ahead by only a few lease renewals, and its disk may have died with the data.
-		log.WithError(err).Warn("the newest snapshot is unusable; restoring the continuous backup")
-	}
-	if s.snapshotStore != nil && s.Dir != s.Continuous {
-		state.WarnOfSnapshots(f.Inventory, s.snapshotStore.String())
-	}
-	for _, warning := range state.Warnings {
-		log.Warn(warning)
-	}
-	return restore.FromLog(state, f.LogAt, f.Catalog), "restored the continuous backup", nil
+	return all
 }
 
 func (s *Service) snapshotPath(c lineage.Catalog, name inventory.Snapshot) string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -169,6 +170,18 @@ func (s *Service) compareLog(ctx context.Context, last continuous.Timeline, dive
 	return lacks, s.ofLog.finish()
 }
 
+// compareReplaced implements continuous.Options.Replaced. Another server may have shipped to last after the restore at startup.
+func (s *Service) compareReplaced(ctx context.Context, last continuous.Timeline) {
+	c, own := s.keeper.Catalog() // the shipper's call of discarded has read the location
+	restore, _, atStartup := c.StartupRestore(own, last.Series())
+	if atStartup && last.Newest.Revision > restore.Base {
+		s.keeper.Report(ctx, notice.Notice{
+			Kind: notice.Unrestored, Series: last.Series(), Origin: restore.Origin, Backup: s.logStore.String(), Timeline: last.Number,
+			State: last.Newest.Time, Revision: last.Newest.Revision, Base: restore.Base, Damaged: !last.Restorable(),
+		}, 0, false)
+	}
+}
+
 // reportLater acts on a backup with writes that the data lacks. The notice comes first, since the raise hides the loss.
 func (s *Service) reportLater(ctx context.Context, in *comparison, later notice.Notice, current int64) error {
 	c, own := s.keeper.Catalog()
@@ -216,6 +229,8 @@ func (s *Service) openNotices(c lineage.Catalog) []notice.Notice {
 			all[i].Changed = new(s.server.Newest().ChangedSince(n.Base))
 		}
 		switch last, snapshots := s.displacing.Load(), c.Snapshots(n.Series); {
+		case n.Kind == notice.Unrestored && n.Timeline == 0:
+			all[i].Backup = strings.TrimSuffix(s.snapshotStore.String(), "/") + "/" + n.Backup
 		case n.Kind != notice.Interim:
 		case last != nil && last.Series() == n.Series && last.Restorable():
 			all[i].Backup, all[i].Timeline = s.logStore.String(), last.Number
@@ -246,10 +261,10 @@ func (s *Service) holdsSnapshot(name string) bool {
 	}
 	found, _ := inventory.ParseName(name)
 	c, own := s.keeper.Catalog()
-	return c.Holds(own.Series, found)
+	return lineage.Holds(c.Notices(own.Series), found)
 }
 
 // holdsTimeline implements continuous.Options.Held.
 func (s *Service) holdsTimeline(number int64) bool {
-	return slices.ContainsFunc(s.keeper.Notices(), func(n notice.Notice) bool { return n.Timeline == number })
+	return lineage.HoldsTimeline(s.keeper.Notices(), number)
 }

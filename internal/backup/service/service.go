@@ -19,6 +19,8 @@
 //   - Servers that share their data miss a rollback if they pass the backup's revision and restart before it answers.
 //   - A server notices a drill within a minute, or 15 minutes with only snapshots in S3, and when it stops. If it crashes
 //     before that, it takes the drill for a stand-in.
+//   - A share that is not in fstab or a mount unit looks like an empty directory while it is not mounted.
+//   - Nodes rank their continuous backups without reading them, so a damaged one can outrank another node's.
 //   - A cluster with a witness restores at startup only with --cluster-size.
 package service
 
@@ -93,6 +95,7 @@ type Service struct {
 	locating  singleflight.Group
 	trying    singleflight.Group
 	versioned sync.Map // the locations whose bucket keeps deleted objects
+	damaged   sync.Map // whether the snapshot at a path is; for FindBackup
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
 	schedule      backup.Schedule

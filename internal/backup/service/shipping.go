@@ -59,6 +59,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.restored.Seed,
 		Series:      func(ctx context.Context, data string) string { return s.keeper.Series(ctx, s.logStore, data) },
 		Compare:     s.compareLog,
+		Replaced:    s.compareReplaced,
 		Held:        s.holdsTimeline,
 		WasAway:     s.wasAway,
 		RanHere:     s.ranHere,

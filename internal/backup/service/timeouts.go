@@ -70,7 +70,7 @@ func (t *task) wait(limit time.Duration) bool {
 // a long wait, and abandons a step that does not return after ctx has ended.
 func (s *Service) awaitRestore(ctx context.Context, step func(context.Context) error) error {
 	done := make(chan error, 1)
-	go func() { done <- step(objstore.Patient(ctx, func(message string) { s.Log.Warn(message) })) }()
+	go func() { done <- step(ctx) }()
 	for pause := sideTimeout; ctx.Err() == nil; pause = time.Minute {
 		select {
 		case err := <-done:

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
@@ -77,6 +78,12 @@ func (s *serverSettings) backups(ctx context.Context, cmd cli.Caller) (catalog, 
 	}
 	c, err := findBackups(ctx, cmd, b.Continuous, b.Dir)
 	c.Learn(lineage.Load(s.data.Directory()))
+	if dir := s.Config.Server.Backup.Dir; err == nil && dir != "" { // findBackups takes any other failure for a file
+		if err = service.CheckLocation(dir); c.Log != nil && service.IsDeadDisk(err) {
+			cli.Warnf(cmd, "cannot check whether --snapshot-dir has a newer backup: %v", err)
+			err = nil
+		}
+	}
 	if err == nil && b.Continuous != "" && c.Log == nil { // a snapshot may be much older
 		err = errNoLog.Errorf("%s has no continuous backup: check the location, and mount it if it is a volume", b.Continuous)
 	}
