@@ -20,6 +20,11 @@
 //     package, and the flag's effect in pkg/embed.
 //  5. Describe the flag on the page of its topic, and run make reference.
 //
+// If all nodes of a cluster should agree on the flag, add it to clusterspec.SharedSettings, or a node that joins lacks it.
+//
+// A driver's flag also needs a field in driver.Config, which validateData in pkg/embed/config.go fills in. Commands that
+// open the data themselves build their own: git grep -nE '(driver|datastore)\.Config\{' lists them.
+//
 // A cluster flag goes into ClusterConfig in internal/storage/driver/cluster.go, and is validated in
 // pkg/cluster/settings.go. Give it a row in FlagsForNodes, or a single server ignores it
 // silently. Define a process-wide flag in this file and apply it in internal/cli/serve, so

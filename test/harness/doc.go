@@ -8,6 +8,9 @@
 //	test/apiserver   ──go build──▶ kube-apiserver, …  ├─▶ $KEELSON_CACHE/bin
 //	the checkout     ──go build──▶ keelson            ┘
 //
+// This module is not part of keelson's Go API, which is pkg. It builds programs only inside a checkout, so its
+// go.mod finds keelson's test fixtures through a replace directive.
+//
 // Environment:
 //
 //	KEELSON_CACHE           where built programs are kept (default $HOME/.cache/keelson)
