@@ -25,6 +25,7 @@ var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "sn
 var runBy = map[string]struct{ file, name string }{
 	"README.md":                           {"test/docs/readme_test.go", "TestReadme"},
 	"docs/auth.md":                        {"test/docs/auth_test.go", "TestAuthPage"},
+	"docs/automatic.md":                   {"pkg/config/actions_test.go", "TestAutomaticPage"},
 	"docs/backup.md":                      {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/s3.md":                          {"internal/backup/manual_test.go", "TestBackupPage"},
 	"docs/clients.md":                     {"test/docs/clients_test.go", "TestClientsPage"},

@@ -102,8 +102,8 @@ everything of that kind that you can notice.
 
 An *action* moves a role, changes the members or ends a database session. All actions are on by default, because each one ends an
 outage or saves a manual step. Each time a server takes an action, it logs one line with the field 'action' and its evidence, and counts
-it in 'keelson_automatic_actions_total'. 'keelson status' shows the latest as "Last action". With '-o json', it shows the latest of each kind
-since each server started.
+it in 'keelson_automatic_actions_total'. 'keelson status' shows the latest as "Last action". With '-o json', it shows the latest of each
+kind since each server started.
 
 If an action misfires, or your own tools should decide, name it in '/etc/keelson/keelson.yaml', and restart keelson. The name 'all' turns
 off every action.
