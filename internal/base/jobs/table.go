@@ -165,7 +165,7 @@ var actions = []Row{{
 var noticeable = []Row{{
 	Job: StartupRestore, Switch: "`--restore-if-empty`", Page: "restore-at-startup.md",
 	Trigger: "The server starts without data.",
-	Changes: "It restores the newest backup.",
+	Changes: "It restores the newest sound backup, and waits while a newer one may exist.",
 }, {
 	Job: Lineage, Page: "backup.md",
 	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine.",
@@ -173,7 +173,7 @@ var noticeable = []Row{{
 }, {
 	Job: Backup, Switch: "`--snapshot-schedule`", Page: "backup.md", Monitored: true,
 	Trigger: "A snapshot is due.",
-	Changes: "It is written, and snapshots beyond the retention are deleted.",
+	Changes: "It is written, and snapshots beyond the retention are deleted, unless they have writes that the data lacks.",
 }, {
 	Job: ContinuousBackup, Switch: "`--continuous-backup`", Page: "continuous-backup.md",
 	Trigger: "There are new writes.",

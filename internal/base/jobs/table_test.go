@@ -50,8 +50,8 @@ var twins = map[Job]string{
 	PromoteLearner:   "pkg/cluster TestClusterGrows",                               // an operator has added the learner
 	ReplaceMember:    "pkg/cluster TestJoinChecksAddress",                          // the member is still running
 	NewAddress:       "pkg/cluster TestCopiedAndMovedNode",                         // a copy of the member answers
-	DeletedNode:      "internal/cluster/departure TestDepartures",                  // the Node comes back
-	Rejoin:           "internal/cluster/departure TestDepartures",                  // a person has removed the member
+	DeletedNode:      "pkg/cluster TestDeletedNodesOfRunningMachines",              // the Node comes back
+	Rejoin:           "pkg/cluster TestRetiredMachineReturns",                      // a retired machine is switched on
 	DeadSessions:     "internal/storage/sqllog TestLargeRequest",                   // a live server needs long
 	StartupRestore:   "internal/backup TestRestoreIfEmptyWaitsForDataVolume",       // the volume is not mounted yet
 	Lineage:          "internal/backup TestRestartAfterDrill",                      // a test restore has run elsewhere
@@ -77,7 +77,7 @@ var twins = map[Job]string{
 	FileCheck:        "pkg/drivers/sqlite TestFilesTouched",                        // a backup program visits the files
 	KineWatch:        "internal/migrate/takeover TestWatchOutlastsOutage",          // the database is away
 	Certificates:     "pkg/listen TestHalfWrittenFiles",                            // a renewal is in progress
-	Heartbeat:        "internal/health/ping TestCall",                              // a redirect delivers the ping
+	Heartbeat:        "internal/health/ping TestDelivery",                          // a redirect delivers the ping
 }
 
 func TestNoticeableJobsHaveTwins(t *testing.T) {
