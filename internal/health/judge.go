@@ -149,8 +149,14 @@ func (r *Report) judgeFormation() {
 	}
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Rival != "" }); i >= 0 {
 		n := &r.Nodes[i]
-		r.add(CodeRival, n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
+		p := r.add(CodeRival, n, fmt.Sprintf("%s has found another cluster (%s), so clients may see different data.", n.Label(), n.Rival),
 			"Stop the cluster that is not wanted, and keep its data directories. If both are wanted, correct --join or the other cluster's members.")
+		if n.RivalWrites != "" {
+			p.Text += " " + n.RivalWrites
+			p.Next = "Choose the cluster to keep, by its writes and not by its revision. Stop keelson on all nodes of the other one, " +
+				"and run keelson join --rejoin there with an address of the chosen one. That sets their writes aside: " +
+				`see "Undo a recovery" in docs/join.md.`
+		}
 	}
 	// A member list that is not confirmed may be incomplete.
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {

@@ -150,6 +150,7 @@ type Node struct {
 	Progress Progress `json:"progress,omitzero"`
 
 	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
+	RivalWrites string `json:"rival_writes,omitempty"`   // which side has which writes, after a recovery
 	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
 

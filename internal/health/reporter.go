@@ -91,18 +91,19 @@ type Reporter struct {
 	Acknowledge func(context.Context) // clears the notices of Origin, and an alarm NOSPACE that would stay
 
 	// Only in a cluster. Conn returns nil for a member without a usable peer URL.
-	Members    func() []*pb.Member
-	Conn       func(id uint64) *grpc.ClientConn
-	Witness    func(context.Context) witness.State
-	TokenIDs   func() []string // nil without TLS between the nodes
-	LostIssuer func() bool     // the same
-	WALDisk    func() *Disk    // nil without --wal-dir
-	Formation  func() (size int, rival string)
-	History    func() uint64
-	Departures func() []string
-	MovedTo    func() []string
-	witnessed  atomic.Pointer[witnessTest]          // the latest
-	peersHad   atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
+	Members     func() []*pb.Member
+	Conn        func(id uint64) *grpc.ClientConn
+	Witness     func(context.Context) witness.State
+	TokenIDs    func() []string // nil without TLS between the nodes
+	LostIssuer  func() bool     // the same
+	WALDisk     func() *Disk    // nil without --wal-dir
+	Formation   func() (size int, rival string)
+	RivalWrites func(context.Context) string
+	History     func() uint64
+	Departures  func() []string
+	MovedTo     func() []string
+	witnessed   atomic.Pointer[witnessTest]          // the latest
+	peersHad    atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
 
 	// Only on a shared database.
 	Roster     func() driver.Roster
@@ -187,6 +188,9 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 		self.ClusterSize, self.Rival = p.Formation()
 		self.History, self.MovedTo = p.History(), p.MovedTo()
 		self.Departures = p.Departures()
+	}
+	if p.RivalWrites != nil {
+		self.RivalWrites = p.RivalWrites(reading)
 	}
 	self.TimeRead(reading, p.fence)
 	if p.Roster != nil && self.Serving { // before the metrics, which it updates

@@ -26,8 +26,9 @@ func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
 	raftpeer.Serve(s, joinService, methods...)
 }
 
-func (n *Node) describe(_ context.Context, caller profile) (profile, error) {
-	own := n.profile()
+func (n *Node) describe(ctx context.Context, caller profile) (profile, error) {
+	own := n.rivals.profile(ctx)
+	n.rivals.calledBy(caller, own)
 	listed, isMember := (raftlog.Members{Members: own.Members}).Member(caller.ID)
 	if isMember && !own.otherCluster(caller) && !overlap(listed.PeerURLs, caller.claimed()) {
 		n.relocator.hint(caller.claimed())

@@ -9,8 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -18,12 +21,16 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// force obeys --force-new-cluster, unless the flag is a leftover or the cluster is alive.
+// force obeys --force-new-cluster or a seat.Request, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	used := filepath.Join(n.dir, layout.ForceUsed)
 	confirmed := os.Remove(filepath.Join(n.dir, layout.ForceConfirmed)) == nil
+	if seat.RequestIn(n.dir) == seat.Abandoned {
+		_ = seat.DropRequest(n.dir) // it would only hold up a later restore
+	}
 	_, err := os.Stat(used)
 	switch {
+	case n.set.requested:
 	case err == nil && n.set.ForceNewCluster:
 		n.log.Warnf("--force-new-cluster is ignored, because it was already set at an earlier start: remove it from the settings. Only if the majority is permanently lost, stop this node, delete %s, and start it with the flag", used)
 		return nil
@@ -48,6 +55,9 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 			return err
 		}
 	}
+	if why != "" && n.set.requested {
+		return fmt.Errorf("%w: refused, because %s", driver.ErrConfig, why)
+	}
 	if why != "" {
 		// A supervisor would retry until the others happen to be down.
 		markErr := durable.Write(used, nil)
@@ -61,6 +71,10 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running: stop those that do not exit as removed. They may have writes that this node lacks, so keep their data directories")
 	}
+	if n.set.requested && (seat.RequestIn(n.dir) == seat.NoRequest || seat.TakeRequest(n.dir) != nil) {
+		n.log.Warn("keelson join --recover has ended, so this node stays a member of its cluster")
+		return nil
+	}
 	opt.ForcedBump = bump.Survivor
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {
 		return err
@@ -69,7 +83,20 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 		return err
 	}
 	n.warnOfOldPeerURLs(members)
+	if err := recordForcing(n.dir, n.set.requested); err != nil || n.set.requested {
+		return errors.Join(err, durable.Sync(filepath.Dir(used)))
+	}
 	return durable.Write(used, nil) // after a crash before this, the only member is forced again
+}
+
+// recordForcing notes where the node in dir, which has just been forced, has left its cluster.
+func recordForcing(dir string, lenient bool) error {
+	in, err := raftlog.Inspect(dir)
+	if err != nil || in.Revision == 0 { // an only member leaves nobody, and keeps its revision
+		return err
+	}
+	from := in.Revision - bump.Survivor - 1 // the raise puts a key, and deletes it
+	return seat.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: from, To: in.Revision, Lenient: lenient})
 }
 
 // newerSurvivor returns the advice to force another node if one that answers has a newer log, or "".

@@ -94,7 +94,7 @@ func (f formation) join(members []profile) (plan, error) {
 	var leader raftlog.Member
 	running := make(map[uint64]bool) // a node may have answered at several addresses
 	for _, p := range members {
-		if running[p.ID] = true; p.otherCluster(members[0]) {
+		if running[p.ID] = true; p.otherCluster(members[0]) || p.splitFrom(members[0]) {
 			return plan{}, fmt.Errorf("%s and %s belong to different clusters: stop the wrong one, or correct --join", members[0], p)
 		}
 		if m, ok := (raftlog.Members{Members: p.Members}).Member(p.Leader); ok && (leader.ID == 0 || p.ID == p.Leader) {

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -184,6 +185,12 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 	case stepFound:
 		if err := c.claim(s); err != nil {
 			return err
+		}
+		if f.restored {
+			if err := seat.TakeRequest(n.dir); err != nil {
+				return fmt.Errorf("%w: %w. To start a cluster from the data in %s, run keelson join --recover again. "+
+					"To return to the old cluster, run keelson join --rejoin", driver.ErrConfig, err, n.dir)
+			}
 		}
 		n.log.WithField("nodes", fmt.Sprint(s.waiting)).Info("no node has a cluster: creating one, which the others join")
 		return n.found(ctx) // meanwhile, the others see that this node is founding

@@ -40,11 +40,12 @@ const (
 // rivals notices the nodes of other clusters, and decides whether this node gives way to them.
 type rivals struct {
 	node     *Node
-	founded  time.Time                 // when this process began with an empty data directory; else zero
-	found    atomic.Pointer[profile]   // a node of another cluster that answers at --join
+	founded  time.Time               // when this process began with an empty data directory; else zero
+	found    atomic.Pointer[profile] // a node of another cluster that answers at --join
+	met      atomic.Pointer[meeting]
 	strayAt  atomic.Pointer[time.Time] // when a node of another cluster last called
 	strayLog jobs.Limiter              // of such calls
-	claiming sync.Mutex                // held while layout.Claimed is written
+	claiming sync.Mutex                // held while layout.Claimed or layout.Recovery is written
 }
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -74,6 +75,9 @@ func (r *rivals) refuseStranger(ctx context.Context, method string, failed func(
 	if !r.alwaysAlone() {
 		if origin := metadata.ValueFromIncomingContext(ctx, headerOrigin); len(origin) == 1 && n.newest().OtherHistory(origin[0]) && r.noteStray() {
 			n.log.Error(`a node of another cluster takes this node for one of its members: the two have different histories. Keep every data directory, and see "Nodes that started empty" in docs/cluster-recovery.md`)
+		}
+		if r.spares(ctx) {
+			return status.Error(codes.Unavailable, "this node was recovered, and is a cluster of its own: run keelson status")
 		}
 		return nil
 	}
@@ -106,7 +110,7 @@ func (r *rivals) outranks(call context.Context) bool {
 	if !seat.Load(r.node.dir).Founder {
 		return false
 	}
-	callers := r.node.survey(call, raftpeer.CallerAddresses(call), profile{}).members
+	callers := r.node.survey(call, raftpeer.CallerAddresses(call), introduction(r.profile(call))).members
 	return !slices.ContainsFunc(callers, func(p profile) bool { return p.Leader != 0 })
 }
 
@@ -172,9 +176,8 @@ func (r *rivals) checkClaimed() error {
 
 // Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.
 func (n *Node) Formation() (size int, rival string) {
-	if found := n.rivals.found.Load(); found != nil {
-		rival = "its --join leads to " + found.String()
-	} else if at := n.rivals.strayAt.Load(); at != nil && time.Since(*at) < 2*rivalPause {
+	_, rival = n.rivals.current()
+	if at := n.rivals.strayAt.Load(); rival == "" && at != nil && time.Since(*at) < 2*rivalPause {
 		rival = "that cluster counts it as a member"
 	}
 	return n.set.ClusterSize, rival
@@ -199,8 +202,8 @@ const (
 func (r *rivals) watch(ctx context.Context) error {
 	n := r.node
 	for {
-		own := n.profile()
-		found := n.survey(ctx, addresses(n.set.Join), profile{PeerURLs: own.PeerURLs}).members // so an empty node learns of this one
+		own := r.profile(ctx)
+		found := n.survey(ctx, addresses(n.set.Join), introduction(own)).members
 		pause := rivalPause
 		isRival := func(p profile) bool { return own.otherCluster(p) || !r.alwaysAlone() && own.splitFrom(p) }
 		switch at := slices.IndexFunc(found, isRival); {

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -56,6 +57,9 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
+	}
+	if set.known && seat.RequestIn(dir) == seat.Requested {
+		set.ForceNewCluster, set.requested = true, true
 	}
 	n := &Node{
 		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),

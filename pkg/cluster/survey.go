@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -60,6 +61,9 @@ type profile struct {
 
 	KnowsStandbys bool `json:"knowsStandbys,omitempty"` // false in earlier releases
 
+	Revision int64                 `json:"revision,omitempty"`
+	Recovery *clusterspec.Recovery `json:"recovery,omitempty"`
+
 	Settings map[string]string `json:"settings,omitempty"` // only in the answer of methodSettings
 }
 
@@ -83,10 +87,23 @@ func (p profile) otherCluster(other profile) bool {
 	return p.Cluster != other.Cluster || p.History != 0 && other.History != 0 && p.History != other.History
 }
 
-// splitFrom reports whether p and other follow different leaders, and neither counts the other as a
-// member. A forced recovery can leave two such clusters, which share their ID and history.
+// splitFrom reports whether p and other follow different leaders, and belong to separate lists of
+// members. A forced recovery can leave two such clusters, which share their ID and history. The old one still lists the forced node.
 func (p profile) splitFrom(other profile) bool {
-	return p.Leader != 0 && other.Leader != 0 && p.Leader != other.Leader && !hasMember(p.Members, other.ID) && !hasMember(other.Members, p.ID)
+	if p.Leader == 0 || other.Leader == 0 || p.Leader == other.Leader {
+		return false
+	}
+	strangers := !hasMember(p.Members, other.ID) && !hasMember(other.Members, p.ID)
+	return strangers || p.disowns(other) || other.disowns(p)
+}
+
+// disowns reports whether p has a member list with neither other nor its leader.
+func (p profile) disowns(other profile) bool {
+	return len(p.Members) > 0 && !hasMember(p.Members, other.ID) && !hasMember(p.Members, other.Leader)
+}
+
+func (p profile) side() clusterspec.Side {
+	return clusterspec.Side{Name: p.String(), Member: p.ID, History: p.History, Revision: p.Revision, Recovery: p.Recovery}
 }
 
 // plainCredentials differ from Node.credentials in that the gate does not take the callee for a member.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,10 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 		return view, err
 	}
 	stored := n.readStored(&view)
+	stored.Recovery = seat.LoadRecovery(v.Dir)
 	seen := sight(ctx, n, append(addresses(slices.Concat(own, peerURLs, seat.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
 	seen.describe(&view, stored, own)
+	seen.describeSides(&view, stored, own)
 	for _, d := range seen {
 		if d.err == nil || slices.Contains(addresses(own), d.address) {
 			continue
@@ -42,6 +45,11 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 		view.Failure = errors.Join(view.Failure, d.err)
 		if view.Leader.ID == 0 && accepts(ctx, d.address) {
 			view.Doubt = errors.Join(view.Doubt, d.err)
+		}
+	}
+	for _, p := range seen.nodes() {
+		if view.Leader.ID == 0 && view.Follower == "" && p.Leader != 0 && hasQuorum(ctx, n, p) {
+			view.Follower = p.String()
 		}
 	}
 	if view.Leader.ID != 0 {
@@ -69,7 +77,7 @@ func (n *Node) readStored(view *clusterspec.View) profile {
 	if m, listed := (raftlog.Members{Members: in.LastPeers}).Member(id.Node); listed {
 		view.Own = m
 	}
-	return profile{Cluster: id.Cluster, ID: id.Node, History: in.DataID}
+	return profile{Cluster: id.Cluster, ID: id.Node, History: in.DataID, Revision: in.Revision}
 }
 
 // describe adds the answers to view. own has the URLs of the machine whose data has the identity stored.
@@ -95,6 +103,9 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 			}
 		}
 	}
+	isSplit := func(p profile) bool { return slices.ContainsFunc(others, p.splitFrom) }
+	split := slices.ContainsFunc(local, isSplit)
+	local = slices.DeleteFunc(local, isSplit)
 	members := slices.DeleteFunc(slices.Concat(others, local), func(p profile) bool { return len(p.Members) == 0 })
 	for i, p := range members {
 		if p.otherCluster(members[0]) {
@@ -104,7 +115,7 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 			view.Up = append(view.Up, p.ID)
 		}
 		view.Size = max(view.Size, p.Size)
-		view.Foreign = stored.ID != 0 && p.otherCluster(stored)
+		view.Foreign = split || stored.ID != 0 && p.otherCluster(stored)
 		if p.ID == p.Leader {
 			view.Leader = raftlog.Member{ID: p.ID, PeerURLs: p.claimed()}
 		}
@@ -114,6 +125,39 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 	}
 	if i := slices.IndexFunc(others, func(p profile) bool { return p.otherCluster(others[0]) || p.splitFrom(others[0]) }); i >= 0 {
 		view.Split = []string{others[0].String(), others[i].String()}
+		view.Sides = [2]clusterspec.Side{others[0].side(), others[i].side()}
+	}
+}
+
+// describeSides follows describe. It finds the addresses of the leader's cluster, and compares that with this machine's data.
+func (all sightings) describeSides(view *clusterspec.View, stored profile, own []string) {
+	nodes := all.nodes()
+	i := slices.IndexFunc(nodes, func(p profile) bool {
+		return p.ID != 0 && p.ID == view.Leader.ID && slices.Equal(p.claimed(), view.Leader.PeerURLs)
+	})
+	if view.Split != nil {
+		return
+	}
+	here, there := stored.side(), clusterspec.Side{}
+	if i >= 0 {
+		there = nodes[i].side()
+	}
+	for _, d := range all {
+		for _, p := range d.nodes {
+			if p.ID == stored.ID && slices.Contains(addresses(own), d.address) {
+				here.Revision = max(here.Revision, p.Revision)
+			}
+			if i < 0 || p.otherCluster(nodes[i]) || !hasMember(nodes[i].Members, p.ID) || !hasMember(p.Members, nodes[i].ID) {
+				continue
+			}
+			view.Reached = append(view.Reached, d.address)
+			there.Recovery = cmp.Or(there.Recovery, p.Recovery) // only the recovered node has it
+		}
+	}
+	here.Name = "this machine"
+	view.Sides = [2]clusterspec.Side{here, there}
+	if there.Revision > 0 && here.Left(there) && !hasMember(view.Known, view.Leader.ID) && stored.ID != 0 {
+		view.Foreign = true // the old cluster still lists a forced node
 	}
 }
 

@@ -53,6 +53,7 @@ type witnessKeeper struct {
 	// The following belong to keepWitness.
 	checked   uint64 // the witness that this process has read
 	checkedAt time.Time
+	listened  time.Time      // when it last looked for a question
 	probed    bool           // as the only member, this process has tested --witness
 	candidate witness.Member // created, and not added yet; attempts reuse it
 }
@@ -107,6 +108,9 @@ func (n *Node) keepWitness(ctx context.Context) {
 		log := n.newest()
 		state := n.readWitness(trying, log)
 		err := n.changeWitness(trying, log, state)
+		if state.ID != 0 && state.Err == nil && n.set.namesWitness() && log.Status().Leads {
+			n.witness.answer(trying, n.self)
+		}
 		cancel()
 		if ctx.Err() != nil {
 			return
@@ -123,6 +127,17 @@ func (n *Node) keepWitness(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// answer shows keelson join --recover on a machine that is cut off that self leads.
+func (k *witnessKeeper) answer(ctx context.Context, self raftlog.Member) {
+	if time.Since(k.listened) < witnessbucket.AnswerInterval {
+		return
+	}
+	k.listened = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	_ = k.bucket().Answer(ctx, self.Name) // readWitness reports storage that fails
 }
 
 // readWitness returns the witness's state. It tests reading and writing if the witness is new to this

@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/drivers"
 )
 
 // newHistory returns the archive of compacted versions, or nil if there must be none. A server
@@ -37,10 +39,12 @@ func (c clock) Now() time.Time {
 	return c()
 }
 
-// aboutToForce reports whether opening the data will obey --force-new-cluster, or else fail.
+// aboutToForce reports whether opening the data will obey --force-new-cluster or keelson join --recover, or else fail.
 // A leftover flag is ignored.
 func (b *backend) aboutToForce() bool {
-	return b.set.Cluster.ForceNewCluster && !layout.Inspect(b.set.place.Directory()).ForceUsed
+	dir := b.set.place.Directory()
+	requested := dir != "" && seat.RequestIn(dir) == seat.Requested && drivers.IsNode(dir)
+	return requested || b.set.Cluster.ForceNewCluster && !layout.Inspect(dir).ForceUsed
 }
 
 // A lower retention applies once several checks in a row allow it. After an outage of the

@@ -35,6 +35,7 @@ type (
 		Vitals() health.Progress
 		CheckWitness(ctx context.Context) witness.State
 		Formation() (size int, rival string)
+		RivalWrites(ctx context.Context) string
 		History() uint64
 		MovedTo() []string
 		Departures() []string
@@ -77,6 +78,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Conn = func(uint64) *grpc.ClientConn { return nil }
 		if n, ok := b.node.(hasPeers); ok {
 			p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
+			p.RivalWrites = n.RivalWrites
 			p.MovedTo, p.Departures = n.MovedTo, n.Departures
 			p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		}

@@ -26,6 +26,9 @@ type Inspection struct {
 	Commit   uint64 // of what the node knows to be committed
 	Members  int    // as of the mark
 
+	// Revision is the newest in the entries after the mark, which the database may not have yet; 0 if they have none.
+	Revision int64
+
 	LastMembers int      // as of the last entry
 	LastPeers   []Member // those members
 
@@ -194,8 +197,12 @@ func (in *Inspection) checkEntries(entries []*raftpb.Entry) error {
 		if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
 			continue
 		}
-		if _, err := eventlog.DecodeBatch(e.Data); err != nil {
+		batch, err := eventlog.DecodeBatch(e.Data)
+		if err != nil {
 			return fmt.Errorf("entry %d of the Raft log: %w", e.GetIndex(), err)
+		}
+		for i := range batch.Records {
+			in.Revision = max(in.Revision, batch.Records[i].Revision.Main)
 		}
 	}
 	if in.Commit > in.Last {

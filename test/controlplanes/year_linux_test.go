@@ -23,8 +23,9 @@ func newYear(l *load) *year {
 	t, page := l.t, docspage.Open(l.t, "docs/join.md")
 	page.Leave(t, "TestClusterPage runs it", "Remove a node", "keelson member")
 	page.Take(t, "Changing the control plane's machines", "keelson join")
-	page.Take(t, "Repair the wiring", status)
+	page.Take(t, "", status)
 	page.Leave(t, "TestGuide runs it", "Grow from one node", "keelson join --new", "keelson --print-config")
+	page.Leave(t, "TestGuide runs it with another address", "Undo a recovery", "keelson join --rejoin")
 	return &year{
 		load: l, machines: len(l.nodes),
 		add:      page.Take(t, "Add or replace a node", "keelson join"),
@@ -360,5 +361,20 @@ func TestGuide(t *testing.T) {
 		}
 		check()
 		first.says(keelsonctl+"get /late", "yes")
+
+		// A recovery was a mistake: the other nodes were only away, and take writes before they meet the recovered one.
+		first.kill()
+		second.kill()
+		heir.until("keelson join --recover --yes")
+		heir.kill()
+		first.boot()
+		second.boot()
+		first.until(keelsonctl + "put /newer yes")
+		second.until(keelsonctl + "get /newer")
+		heir.boot()
+		heir.until(status + " | grep 'was recovered at'")
+		first.refuses("keelson join --rejoin "+heir.address, "different clusters")
+		heir.does("keelson join --rejoin " + first.address)
+		together(r.nodes, keelsonctl+"get /newer", "yes")
 	})
 }

@@ -67,6 +67,7 @@ type header struct {
 	Home   home                        `json:"home,omitzero"`    // writer
 
 	Asks    bool    `json:"asks,omitempty"`    // writer: it only asks whether the previous one runs
+	Prompt  bool    `json:"prompt,omitempty"`  // writer: it looks for a later claim every promptInterval
 	Session string  `json:"session,omitempty"` // writer: Options.Session
 	Process process `json:"process,omitzero"`  // writer
 }

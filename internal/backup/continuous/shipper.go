@@ -184,6 +184,9 @@ const (
 	// fenceInterval is how long a takeover in S3 can go unnoticed. It is below the minute of lag that
 	// keelson status tolerates.
 	fenceInterval = 45 * time.Second
+
+	// promptInterval takes its place in a cluster, whose recovery waits for the answer: see AskWriter.
+	promptInterval = 8 * time.Second
 )
 
 // Run ships until ctx ends. Once finish is closed, it ships what is left and returns whether the
@@ -278,11 +281,18 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	return true, err
 }
 
+// isPrompt reports whether this server is a node of a cluster.
+func (s *Shipper) isPrompt() bool { return s.Shared && s.DataDir != "" }
+
 // audit checks that the bucket is still this writer's. Uploads succeed in an emptied bucket, and an
 // idle server has no upload that could meet the fence.
 func (s *Shipper) audit(ctx context.Context) error {
 	due := s.local || time.Since(s.audited) >= auditInterval
-	if !due && time.Since(s.unfenced) < fenceInterval {
+	interval := fenceInterval
+	if s.isPrompt() {
+		interval = promptInterval
+	}
+	if !due && time.Since(s.unfenced) < interval {
 		return nil
 	}
 	s.Metrics.behind(time.Now()) // the calls may never return

@@ -28,9 +28,11 @@ import (
 // askInterval is the pause after an answer, since claims are never deleted.
 const askInterval = time.Hour
 
+// slack is the time for a writer that looks often to notice a claim, and to answer.
+const slack = 15 * time.Second
+
 // Patience returns how long a running writer can take to answer: see audit.
 func Patience(bucket Bucket) time.Duration {
-	const slack = 15 * time.Second
 	if _, local := bucket.(objstore.Directory); local {
 		return slack
 	}
@@ -74,7 +76,7 @@ func (b *Backup) holder(ctx context.Context, except string) (header, error) {
 func (s *Shipper) addClaim(ctx context.Context, b *Backup, asks bool) (string, error) {
 	h := header{
 		ID: rand.Text(), Name: fmt.Sprintf(writerName, b.writer+1), Data: s.name, Series: s.series(ctx), Time: s.Now().Unix(),
-		Server: s.Server, Home: homeOf(s.DataDir), Session: s.Session, Process: ownProcess(), Asks: asks,
+		Server: s.Server, Home: homeOf(s.DataDir), Session: s.Session, Process: ownProcess(), Asks: asks, Prompt: s.isPrompt(),
 	}
 	b.writer++
 	return h.ID, create(ctx, s.Bucket, h.Name, frame{header: h}.encode())
@@ -126,7 +128,9 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 
 // ask returns errSuperseded if the writer answers.
 func (s *Shipper) ask(ctx context.Context, b *Backup, holder header) error {
-	if holder.Name == "" || holder.Name == fmt.Sprintf(writerName, b.writer) { // else a question is open
+	last, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer))
+	// Otherwise the question of a server is open. That of AskWriter names no data, which wasRestored needs.
+	if holder.Name == "" || holder.Name == fmt.Sprintf(writerName, b.writer) || last.Asks && last.Data == "" {
 		if _, err := s.addClaim(ctx, b, true); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ const keptPrefix = "before-restore-"
 // dataFiles are the entries of a data directory that hold its data, in the order in which Empty removes them.
 var dataFiles = []string{
 	layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal,
-	layout.History, layout.BackupID, layout.Lineage, layout.Raft, layout.NodeMarker, layout.Lock,
+	layout.History, layout.BackupID, layout.Lineage, layout.Recovery, layout.Raft, layout.NodeMarker, layout.Lock,
 }
 
 // Kept returns the copies that earlier restores have kept in dir, and the highest revision among them.

@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -63,7 +64,7 @@ func (j *Job) Run(ctx context.Context, from Source, transfer func(snapshot.Sourc
 			return advice.Tag(err, ErrUnfinished)
 		}
 	}
-	err = j.markDirectory(ctx)
+	err = j.markDirectory(ctx, from.State().Revision)
 	if err == nil {
 		err = j.leavePurges(ctx, lost)
 	}
@@ -151,11 +152,14 @@ func (j *Job) record(ctx context.Context) (withdraw func()) {
 	}
 }
 
-// markDirectory leaves what the next server must know beside the data.
-func (j *Job) markDirectory(ctx context.Context) error {
+// markDirectory leaves what the next server must know beside the data, which had this revision in the backup.
+func (j *Job) markDirectory(ctx context.Context, revision int64) error {
 	dir := j.To.Directory()
 	if dir != "" && (j.Founder || !layout.Lacks(dir, layout.Seat)) {
 		if err := seat.Appoint(dir); err != nil {
+			return err
+		}
+		if err := seat.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: revision, To: j.Result.Revision}); err != nil {
 			return err
 		}
 	}

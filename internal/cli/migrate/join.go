@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
@@ -97,7 +98,7 @@ func (o *joinOptions) parse(args []string) (err error) {
 		o.RestoreArgs = append(o.RestoreArgs, "--"+cli.IdentityFlag+"="+o.identity)
 	}
 	if o.from != "" {
-		o.RestoreArgs = append(o.RestoreArgs, "--", o.from)
+		o.RestoreArgs, o.Backup = append(o.RestoreArgs, "--", o.from), o.from
 	}
 	switch {
 	case o.New && len(o.PeerURLs) < 2:
@@ -162,7 +163,8 @@ func (o *joinOptions) plan(cmd *cobra.Command) (*switchover.Join, error) {
 	if err != nil {
 		return nil, err
 	}
-	return switchover.NewJoin(cmd.Context(), m, o.JoinRequest, func(tokenFile string) switchover.Peers {
+	ctx := waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr()))
+	return switchover.NewJoin(ctx, m, o.JoinRequest, func(tokenFile string) switchover.Peers {
 		return cluster.Visitor{Dir: m.DataDir, TokenFile: tokenFile}
 	})
 }
@@ -198,8 +200,8 @@ func (o *joinOptions) carryOut(cmd *cobra.Command, j *switchover.Join) error {
 		summary, _, _ := strings.Cut(step, ":\n")
 		o.say(cmd, "%4.0f s  %s", time.Since(began).Seconds(), summary)
 	})
-	if err != nil {
+	if err != nil && ctx.Err() == nil {
 		return advice.Hint(err, "\nFix the cause, and run this command again.")
 	}
-	return nil
+	return advice.Hint(err, "\nTo continue, run this command again.")
 }

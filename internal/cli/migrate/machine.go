@@ -89,6 +89,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		},
 		Node: server.Cluster, Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
 		Catalog: transfer.ServiceBackups, HasS3Keys: s3config.HasKeys(service.Environ) || flags.Flags.Changed("snapshot-s3-env-file"),
+		OpenStore: transfer.ServiceStore,
 		IsBlank: func(ctx context.Context) bool {
 			reset := lineage.Load(dir)
 			if reset.Began != lineage.Reset {

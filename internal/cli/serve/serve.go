@@ -49,7 +49,8 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	err := run(ctx, c, prepare, note)
 	switch {
 	case errors.Is(err, datastore.ErrRemoved):
-		note.End(advice.Hint(err, ". To add it again, run keelson join --rejoin"))
+		note.End(advice.Hint(err, ". After a recovery, this node may have newer writes than the cluster: "+
+			"keelson join --rejoin --dry-run compares them. To set them aside and add the node again, run keelson join --rejoin"))
 	case errors.Is(err, clusterspec.ErrInherited):
 		note.End(nil)
 	default:

@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // catalog has the backups at the locations that a command has searched.
@@ -124,6 +125,15 @@ func ServiceBackups(ctx context.Context) (none lineage.Catalog, nobody lineage.W
 		return none, nobody, fmt.Errorf("cannot check keelson's backup locations: %w", err)
 	}
 	return c.Catalog, writerOf(s.DataFlags, s.data), nil
+}
+
+// ServiceStore opens a location with the S3 settings of the installed service.
+func ServiceStore(ctx context.Context, location string) (objstore.Store, error) {
+	s := &serverSettings{DataFlags: cli.NewDataFlags()}
+	if err := s.load(cli.Quiet(s.Flags), nil); err != nil {
+		return nil, err
+	}
+	return cli.OpenStore(s.WithS3(ctx), location)
 }
 
 // OtherStore describes a store other than the one with this ID whose backups are in the locations of the

@@ -24,6 +24,12 @@ type View struct {
 	Size     int      // the highest --cluster-size
 	Settings map[string]string
 
+	Reached  []string // the addresses at which members of the leader's cluster answer
+	Follower string   // a member that has a majority, although its leader does not answer here
+
+	// Sides are this machine's data and the cluster that answers, or the two clusters of Split.
+	Sides [2]Side
+
 	Failure error // why addresses have not answered
 	Doubt   error // the same for those that accept connections, and so may run a member
 }

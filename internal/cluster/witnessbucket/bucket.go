@@ -49,6 +49,7 @@ type Bucket struct {
 
 	probed     atomic.Pointer[time.Time] // when it last refused to replace an object
 	unwritable atomic.Bool               // a write has failed, and none has succeeded since
+	answered   atomic.Pointer[string]    // the last question
 	verdict    atomic.Pointer[error]     // of CheckAtomic; nil until there is one
 }
 

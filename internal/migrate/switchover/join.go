@@ -3,7 +3,6 @@ package switchover
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -46,6 +45,8 @@ type Join struct {
 
 	network network
 	peers   Peers
+	asked   time.Time     // when checkLife last ended
+	request *seat.Request // of a running recovery
 }
 
 // NewJoin inspects the machine and the cluster, and changes nothing.
@@ -115,7 +116,10 @@ func (j *Join) planNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return j.planSteps(ctx, gone, settings)
+	if err := j.planSteps(ctx, gone, settings); err != nil || !j.recovers() {
+		return err
+	}
+	return j.checkLife(ctx)
 }
 
 func (j *Join) observe(ctx context.Context) (err error) {
@@ -150,6 +154,7 @@ func (j *Join) observe(ctx context.Context) (err error) {
 		revision, err := j.Revision(ctx)
 		j.hasData = revision > 1 || err != nil // what cannot be read may be data
 	}
+	j.readOwnRevision(ctx)
 	return nil
 }
 
@@ -208,6 +213,14 @@ func (j *Join) joinURLs(ctx context.Context) []string {
 	if j.Job == JobKeep && len(urls) == 0 {
 		urls = slices.Clone(j.Node.Join)
 	}
+	if j.recovers() { // so that the node notices if the old cluster returns
+		urls = slices.Concat(urls, j.Node.Join, seat.Load(j.DataDir).PeerURLs)
+		for _, m := range j.Known {
+			if m.ID != j.Own.ID {
+				urls = append(urls, m.PeerURLs...)
+			}
+		}
+	}
 	for _, m := range j.members(j.isUp) {
 		if j.isLed() && !j.isOwn(m) {
 			urls = append(urls, m.PeerURLs...)
@@ -219,11 +232,10 @@ func (j *Join) joinURLs(ctx context.Context) []string {
 
 // Run carries out the plan, and announces each step.
 func (j *Join) Run(ctx context.Context, announce func(string)) error {
-	err := runSteps(ctx, j.Steps, announce)
-	if err != nil && j.Job == JobForce { // a later start must not force the cluster unattended
-		err = errors.Join(err, j.disarmForce())
+	if j.recovers() {
+		return j.runRecovery(ctx, announce)
 	}
-	return err
+	return runSteps(ctx, j.Steps, announce)
 }
 
 // Outcome describes the node after the plan.

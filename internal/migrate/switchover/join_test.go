@@ -44,6 +44,14 @@ func situationOf(words string) (s situation) {
 			s.Split = []string{"https://10.0.0.1:2380", "https://10.0.0.9:2380"}
 		case "newer":
 			s.Newer = []string{"cp1"}
+		case "follower":
+			s.Follower = all[0].PeerURLs[0]
+		case "names":
+			s.PeerURLs = []string{"https://10.0.0." + value + ":2380"}
+			s.Reached = []string{"10.0.0.1:2380", "10.0.0.2:2380"}
+		case "recovered":
+			r := &clusterspec.Recovery{From: 10, To: 1000}
+			s.Sides = [2]clusterspec.Side{{Name: "this machine", Revision: 1002, Recovery: r}, {Name: "cp1", Revision: 17}}
 		case "damaged":
 			s.Damage = errors.New("the Raft log is lost")
 		case "doubt":
@@ -92,6 +100,13 @@ func TestJobs(t *testing.T) {
 		{words: "member one --rejoin", refusal: ErrNoMajority},
 		{words: "member --recover", job: JobForce},
 		{words: "member one --recover", job: JobKeep},
+		{words: "member follower --recover", refusal: ErrAlive},
+		{words: "led member foreign serving recovered --recover", refusal: ErrOwnData},
+		{words: "led member foreign serving recovered --rejoin names=1", job: JobAdd},
+		{words: "led member foreign serving recovered --rejoin names=3", refusal: ErrNoCluster},
+		{words: "led member serving --rejoin names=9", refusal: ErrNoCluster},
+		{words: "led member serving --rejoin names=3", job: JobKeep},
+		{words: "led data --rejoin names=9", refusal: ErrNoCluster},
 		{words: "member newer --recover", refusal: ErrSurvivor},
 		{words: "member doubt --recover", refusal: ErrSurvivor},
 		{words: "member elsewhere --recover", refusal: ErrCopy},

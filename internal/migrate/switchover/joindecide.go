@@ -26,6 +26,7 @@ const (
 	ErrCopy         advice.Code = "copy-of-a-member"
 	ErrMemberDown   advice.Code = "member-down"
 	ErrMemberUp     advice.Code = "member-up"
+	ErrAlive        advice.Code = "cluster-alive"
 	ErrSurvivor     advice.Code = "other-survivor"
 )
 
@@ -40,6 +41,7 @@ type JoinRequest struct {
 	Moved        bool // this machine's data is a member's original
 
 	RestoreArgs []string // for keelson restore
+	Backup      string   // the location among them, if any
 }
 
 // Job is what keelson join does with this machine's node. The values are output.
@@ -124,8 +126,10 @@ func (s situation) job() (Job, error) {
 	wasRemoved := s.isLed() && len(s.members(s.isOwn)) == 0
 	switch {
 	case s.Split != nil:
-		return "", ErrTwoClusters.Errorf("%s belong to different clusters: stop keelson on all nodes of the one to give up",
-			strings.Join(s.Split, " and "))
+		return "", ErrTwoClusters.Errorf("%s belong to different clusters: stop keelson on all nodes of the one to give up%s",
+			strings.Join(s.Split, " and "), s.writes())
+	case s.Rejoin && !s.reachesNamed():
+		return "", s.errNotNamed()
 	case s.Serving && !s.Foreign && s.Original == "" && !wasRemoved:
 		return JobKeep, nil
 	case s.Rejoin:
@@ -137,10 +141,11 @@ func (s situation) job() (Job, error) {
 			advice.Cause(s.Damage))
 	case s.Foreign, s.hasData && !s.isNode() && len(s.Up) > 0:
 		return "", ErrOwnData.Errorf("this machine has other data than the cluster of %s. %s. "+
-			"To keep this machine's data instead, stop keelson on those nodes", labels(s.members(s.isUp)), rejoinHint)
+			"To keep this machine's data instead, stop keelson on those nodes%s", labels(s.members(s.isUp)), rejoinHint, s.writes())
 	case wasRemoved && s.isNode():
 		return "", ErrOwnData.Errorf("%s was removed from the cluster, which continues on %s. If that was a recovery, "+
-			"this machine's data may have writes that the cluster lacks. %s", label(s.Own), labels(s.members(s.isUp)), rejoinHint)
+			"this machine's data may have writes that the cluster lacks. %s. To keep it instead, see docs/join.md#undo-a-recovery%s",
+			label(s.Own), labels(s.members(s.isUp)), rejoinHint, s.writes())
 	case s.isLed() && !s.isNode():
 		return JobAdd, nil
 	case s.isNode():
@@ -153,8 +158,42 @@ func (s situation) job() (Job, error) {
 
 const rejoinHint = "To set it aside and join as a new node, add --rejoin"
 
+// writes returns a further line that says which side has which writes, if there are two.
+func (s situation) writes() string {
+	if s.Sides[0].Revision == 0 && s.Sides[0].Recovery == nil || s.Sides[1].Name == "" {
+		return ""
+	}
+	return "\n" + printable.Line(clusterspec.Writes(s.Sides[0], s.Sides[1]))
+}
+
+// reachesNamed reports whether the cluster that answers is the one at the typed addresses. The settings and the data
+// name further addresses, at which another cluster may answer.
+func (s situation) reachesNamed() bool {
+	others := slices.DeleteFunc(slices.Clone(s.PeerURLs), func(url string) bool { return url == s.OwnURL })
+	if len(others) == 0 {
+		namesOwnCluster := len(s.PeerURLs) > 0 && s.Serving
+		return !namesOwnCluster || !s.Foreign
+	}
+	return slices.ContainsFunc(others, func(url string) bool { return slices.Contains(s.Reached, strings.TrimPrefix(url, "https://")) })
+}
+
+func (s situation) errNotNamed() error {
+	if !s.isLed() {
+		return s.checkLeader()
+	}
+	return ErrNoCluster.Errorf("%s does not answer as a member of the only cluster that this machine could join, that of %s. "+
+		"Name a running member of the cluster to keep", strings.Join(s.PeerURLs, ", "), strings.Join(s.Leader.PeerURLs, ","))
+}
+
+func errAlive(evidence string) error {
+	return ErrAlive.Errorf("the cluster is alive: %s. A recovery would split it, so repair the network to its nodes instead. "+
+		"To give that cluster up, with its newer writes, first stop keelson on all its nodes", evidence)
+}
+
 func (s situation) jobOfMember() (Job, error) {
 	switch forces := s.Recover && !s.hasMajority(); {
+	case forces && s.Follower != "":
+		return "", errAlive(printable.Line(s.Follower) + " has a leader and a majority")
 	case forces && len(s.Newer) > 0:
 		return "", ErrSurvivor.Errorf("%s has newer data than this node: run this command there", printable.Line(s.Newer[0]))
 	case forces && len(s.Known) == 0:

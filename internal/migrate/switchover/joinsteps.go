@@ -32,7 +32,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	}
 	keepsData := j.Job == JobKeep || j.Job == JobFound && !j.grows()
 	takesSeat := j.Job != JobAdd && j.hasMoved() && !j.seated
-	if j.Job != JobForce && j.Node.ForceNewCluster {
+	if j.Node.ForceNewCluster {
 		j.add("turn off "+forceSetting, func(context.Context) error { return j.generate([][2]string{{forceSetting, ""}}) })
 	}
 	if keepsData && j.Running && len(settings) == 0 && !takesSeat {
@@ -45,6 +45,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		return err
 	}
 	j.add("stop keelson, if it runs", func(ctx context.Context) error { return j.systemctl(ctx, "stop keelson") })
+	j.planRequest()
 	if len(settings) > 0 {
 		text := "update " + generated.Path(j.ConfigFile) + ":"
 		for _, setting := range settings {
@@ -129,7 +130,10 @@ func (j *Join) planAdd() error {
 			return restore.Empty(j.DataDir)
 		})
 		j.Notes = append(j.Notes,
-			"The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing.")
+			"The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing."+j.writes())
+		if here, there := j.Sides[0], j.Sides[1]; there.Revision > 0 && (here.Revision > there.Revision || here.Left(there)) {
+			j.Notes = append(j.Notes, "The revision goes back, so restart k3s or kube-apiserver on this machine afterwards.")
+		}
 	}
 	text := "enable keelson, and join " + labels(j.members(j.isUp)) + " at " + j.OwnURL
 	if former := j.members(j.isHere); len(former) > 0 {

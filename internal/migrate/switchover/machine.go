@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -63,6 +64,8 @@ type Machine struct {
 	HasS3Keys bool
 	// Catalog returns the service's backups, and the service as their writer.
 	Catalog func(ctx context.Context) (lineage.Catalog, lineage.Writer, error)
+	// OpenStore opens a directory or a bucket with the service's S3 settings.
+	OpenStore func(ctx context.Context, location string) (objstore.Store, error)
 	// OldState returns the revisions of the old datastore at path.
 	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }

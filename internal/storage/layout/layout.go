@@ -24,6 +24,7 @@ const (
 	NodeMarker = "cluster-node"        // see Marker
 	BackupID   = "snapshot-id"         // tells this server's backups from those of others
 	Lineage    = "lineage"             // where the data comes from: see package lineage
+	Recovery   = "recovery"            // where a node's data has left its old cluster: see package seat
 	Purges     = "purges"              // the purges of the data: see package ledger
 	Repair     = "repair.partial"      // the copies of a running repair
 	Crashes    = "crashes"             // counts short runs until a clean stop; overwritten in place: see startup.Run
@@ -37,6 +38,7 @@ const (
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
 	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated
+	Recovering     = "recovering"             // keelson join --recover has not finished: see seat.Request
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
@@ -97,12 +99,15 @@ func AwaitsReason(dir string) bool {
 }
 
 // Restored lists the entries that a restore may create.
-var Restored = []string{Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, Seat, NodeMarker, Raft, NewRaft}
+var Restored = []string{
+	Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, Seat, Recovery, NodeMarker, Raft, NewRaft,
+}
 
 // Protected reports whether a server reads the entry with this name beside its database.
 func Protected(name string) bool {
 	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
-	return slices.Contains(names, name) || name == Inherited || name == Crashes || strings.HasPrefix(name, BeforeRepair)
+	names = append(names, Inherited, Crashes, Recovering)
+	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 
 // State is what the files of a data directory say about it. Without the directory's lock it may be out of date.

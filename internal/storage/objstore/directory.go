@@ -101,6 +101,16 @@ type Existing struct{ Directory }
 
 // Create implements Bucket.
 func (d Existing) Create(ctx context.Context, name string, data []byte) error {
+	return d.create(ctx, name, data, false)
+}
+
+// CreateReadable is Create for an object without secrets, which the server can read even if root writes it.
+// It makes no directory.
+func (d Directory) CreateReadable(ctx context.Context, name string, data []byte) error {
+	return d.create(ctx, name, data, true)
+}
+
+func (d Directory) create(ctx context.Context, name string, data []byte, readable bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -108,6 +118,9 @@ func (d Existing) Create(ctx context.Context, name string, data []byte) error {
 	file, err := os.CreateTemp(dir, fmt.Sprintf(tempName, time.Now().Unix()))
 	if err != nil {
 		return durable.Explain(err, dir)
+	}
+	if readable {
+		_ = file.Chmod(0o644) // some shares have fixed modes
 	}
 	_, err = paced.NewWriter(file).Write(data)
 	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {

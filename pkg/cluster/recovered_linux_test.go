@@ -1,0 +1,148 @@
+package cluster_test
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/pkg/cluster"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// newStoppedTrio returns the machines of a cluster that has the key k.
+func newStoppedTrio(t *testing.T) (a, b, c *machine) {
+	t.Helper()
+	all := newMachines(t, 3)
+	for _, m := range all {
+		m.cfg.Cluster.ClusterSize = 3
+		m.join(all...).start()
+	}
+	all[0].serves().put("k")
+	oneCluster("k", all...)
+	for _, m := range all {
+		m.halt()
+	}
+	return all[0], all[1], all[2]
+}
+
+func (m *machine) request() *seat.Request {
+	m.t.Helper()
+	r, err := seat.NewRequest(m.cfg.DataDir)
+	testaid.Must(m.t, err)
+	return r
+}
+
+// recover does what keelson join --recover does on a stopped node.
+func (m *machine) recover() *machine {
+	m.t.Helper()
+	r := m.request()
+	if m.start().serves(); !r.End() {
+		m.t.Fatal("the node serves, and has not taken the request")
+	}
+	return m
+}
+
+func (m *machine) look(at *machine) clusterspec.View {
+	m.t.Helper()
+	v := cluster.Visitor{Dir: m.cfg.DataDir, TokenFile: m.cfg.Cluster.TokenFile}
+	view, err := v.Look(m.t.Context(), []string{m.url()}, []string{at.url()})
+	testaid.Must(m.t, err)
+	return view
+}
+
+// The majority serves when it meets the recovered node. It goes on, and that node returns to it.
+func TestMistakenRecovery(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	a, b, c := newStoppedTrio(t)
+	a.recover().put("astray")
+	a.halt()
+	b.start()
+	c.start().serves().put("newer")
+	b.serves()
+	a.start().serves()
+	const writes = `has \d+ writes? since then that .* has \d+ writes? after that revision`
+	a.shows("has found another cluster", writes, "--rejoin")
+	b.shows("has found another cluster", writes)
+	testaid.Eventually(t, "the old nodes are known", func() bool { return len(seat.LoadRecovery(a.cfg.DataDir).Spared) > 0 })
+	b.halt()
+	c.start()
+	b.start().serves().put("after a reboot")
+
+	for _, stopped := range []bool{false, true} {
+		if stopped {
+			a.halt()
+		}
+		testaid.Eventually(t, "the command sees two clusters", func() bool {
+			view := a.look(b)
+			named := slices.Contains(view.Reached, net.JoinHostPort(b.ip, peerPort))
+			return view.Foreign && named && !slices.Contains(view.Reached, net.JoinHostPort(a.ip, peerPort)) && view.Sides[0].Left(view.Sides[1])
+		})
+	}
+	oneCluster("newer", a.wipe().start(), b, c)
+}
+
+// The old nodes boot after a recovery, and stop. They had the newer writes, so the operator recovers from one of them.
+func TestRecoveryStopsReturningNodes(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	a, b, c := newStoppedTrio(t)
+	b.start()
+	c.start().serves().put("newer")
+	b.halt()
+	c.halt()
+	a.recover()
+	for _, m := range []*machine{b, c} {
+		m.start()
+		testaid.Eventually(t, "an old node stops", func() bool { return closed(m.ended) })
+		if !errors.Is(m.err, raftlog.ErrRemoved) || !strings.Contains(m.said(), "was recovered at") {
+			t.Fatalf("%s stops with %v", m.ip, m.err)
+		}
+	}
+	if sides := c.look(a).Sides; !sides[1].Left(sides[0]) {
+		t.Errorf("the command does not see the recovery: %+v", sides)
+	}
+	a.halt()
+	c.recover()
+	oneCluster("newer", c, a.wipe().start().serves(), b.wipe().start())
+}
+
+func TestInterruptedRecovery(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	a, b, c := newStoppedTrio(t)
+	a.request().End() // as after kill -9 or a reboot
+	oneCluster("k", a.start(), b.start(), c.start())
+	if state := seat.RequestIn(a.cfg.DataDir); state != seat.NoRequest {
+		t.Errorf("the request's state is %d", state)
+	}
+
+	for _, m := range []*machine{a, b, c} {
+		m.wipe()
+	}
+	a.startAlone().put("restored")
+	a.halt()
+	testaid.Must(t, seat.Appoint(a.cfg.DataDir))
+	a.request().End()
+	a.start().refuses("the recovery was interrupted")
+	oneCluster("restored", a.recover())
+}
+
+func TestLeaderAnswersAtWitness(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	a, _ := newPair(t)
+	testaid.Eventually(t, "the leader answers", func() bool {
+		leader, err := witnessbucket.Ask(t.Context(), objstore.Directory(a.cfg.Cluster.Witness))
+		testaid.Must(t, err)
+		return leader != ""
+	})
+}
