@@ -53,9 +53,9 @@ func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
 	if err := n.removeMember(ctx, id); err != nil {
 		return err
 	}
-	// The witness may be lost, and the only member could not restart until keepWitness removes it.
+	// The witness may be lost, and the only member could not restart until witnessKeeper removes it.
 	if alone && len(log.Members().Members) == 1 {
-		_ = log.RemoveWitness(ctx) // the member is removed, and keepWitness tries again
+		_ = log.RemoveWitness(ctx) // the member is removed, and witnessKeeper tries again
 	}
 	return nil
 }

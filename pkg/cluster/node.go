@@ -175,7 +175,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)
 	n.comparer.serveHash(n.grpc)
-	n.serveWitness(n.grpc)
+	n.witness.serve(n.grpc)
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
 	n.serveTurns(n.grpc)

@@ -88,6 +88,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	}
 	n.self.ID = n.id.Node
 	n.comparer = comparer{node: n, suspect: make(chan struct{}, 1)}
+	n.witness.node = n
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
 		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log, Actions: n.cfg.Actions,

@@ -16,7 +16,7 @@ func (n *Node) tasks(ready func()) []jobs.Task {
 		jobs.Loop(jobs.Relay, n.watchLag),
 		jobs.Loop(jobs.CorruptCheck, n.comparer.findDamage),
 		jobs.Loop(jobs.CorruptCheck, n.comparer.compareOften).If(n.set.CorruptCheckTime > 0),
-		jobs.Loop(jobs.Witness, n.keepWitness),
+		jobs.Loop(jobs.Witness, n.witness.run),
 		jobs.Loop(jobs.Backfill, n.backfill.Run).If(n.backfill != nil),
 		jobs.Loop(jobs.NewAddress, n.relocator.run).If(n.set.automatic),
 		jobs.Loop(jobs.DeletedNode, n.departures.run).If(n.set.automatic),

@@ -44,13 +44,14 @@ const (
 // witnessInterval is the time between tests of a usable witness. Tests change it.
 var witnessInterval = time.Minute
 
-// witnessKeeper is the state of keepWitness.
+// witnessKeeper tests the witness, and changes it.
 type witnessKeeper struct {
+	node    *Node
 	bucket  func() *witnessbucket.Bucket // at --witness
 	problem atomic.Pointer[string]       // why the leader cannot make the change that --witness asks for
-	late    atomic.Bool                  // keelson status could not wait for the witness, so keepWitness reads it
+	late    atomic.Bool                  // keelson status could not wait for the witness, so run reads it
 
-	// The following belong to keepWitness.
+	// The following belong to run.
 	checked   uint64 // the witness that this process has read
 	checkedAt time.Time
 	listened  time.Time      // when it last looked for a question
@@ -64,9 +65,10 @@ type witnessQuestion struct {
 	ID       uint64 `json:"id,omitempty"` // a record there that the peer must be able to read
 }
 
-// serveWitness answers the leader. This node accesses no location but that of its own flag.
-func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
-	n.witness.bucket = sync.OnceValue(func() *witnessbucket.Bucket { return witnessbucket.Open(n.set.Witness, n.set.s3) })
+// serve answers the leader. This node accesses no location but that of its own flag.
+func (k *witnessKeeper) serve(s grpc.ServiceRegistrar) {
+	n := k.node
+	k.bucket = sync.OnceValue(func() *witnessbucket.Bucket { return witnessbucket.Open(n.set.Witness, n.set.s3) })
 	agree := func(ctx context.Context, q witnessQuestion) (_ struct{}, err error) {
 		switch {
 		case n.set.Witness == "":
@@ -74,7 +76,7 @@ func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
 		case n.set.Witness != q.Location:
 			err = fmt.Errorf("it has --witness=%s: give both nodes the same value", n.set.Witness)
 		case q.ID != 0:
-			_, err = witness.NewStore(n.witness.bucket(), n.id.Cluster, q.ID).Read(ctx)
+			_, err = witness.NewStore(k.bucket(), n.id.Cluster, q.ID).Read(ctx)
 		}
 		return struct{}{}, err
 	}
@@ -82,7 +84,8 @@ func (n *Node) serveWitness(s grpc.ServiceRegistrar) {
 }
 
 // askPeer returns nil if peer has the same --witness, and can read record id there unless that is 0.
-func (n *Node) askPeer(ctx context.Context, peer raftlog.Member, id uint64) error {
+func (k *witnessKeeper) askPeer(ctx context.Context, peer raftlog.Member, id uint64) error {
+	n := k.node
 	conn := n.peers.Conn(peer.ID)
 	if conn == nil {
 		return errors.New("this node is not connected to the other one")
@@ -99,25 +102,26 @@ func (n *Node) askPeer(ctx context.Context, peer raftlog.Member, id uint64) erro
 	}
 }
 
-// keepWitness tests the witness regularly, and more often while that fails. On the leader it also
+// run tests the witness regularly, and more often while that fails. On the leader it also
 // makes the changes that the members and the flags call for.
-func (n *Node) keepWitness(ctx context.Context) {
+func (k *witnessKeeper) run(ctx context.Context) {
+	n := k.node
 	for {
 		pause := n.set.HeartbeatInterval
 		trying, cancel := context.WithTimeout(ctx, witnessCallTimeout)
 		log := n.newest()
-		state := n.readWitness(trying, log)
-		err := n.changeWitness(trying, log, state)
+		state := k.read(trying, log)
+		err := k.change(trying, log, state)
 		if state.ID != 0 && state.Err == nil && n.set.namesWitness() && log.Status().Leads {
-			n.witness.answer(trying, n.self)
+			k.answer(trying, n.self)
 		}
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
-			n.witness.problem.Store(nil)
-		} else if old := n.witness.problem.Swap(new(err.Error())); old == nil || *old != err.Error() {
+			k.problem.Store(nil)
+		} else if old := k.problem.Swap(new(err.Error())); old == nil || *old != err.Error() {
 			n.log.WithError(err).WithField("witness", n.set.Witness).Warn("cannot change the cluster's witness yet; trying again")
 		}
 		if err != nil || state.Err != nil || n.set.Witness == "" && state.ID == 0 {
@@ -137,15 +141,16 @@ func (k *witnessKeeper) answer(ctx context.Context, self raftlog.Member) {
 	k.listened = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	_ = k.bucket().Answer(ctx, self.Name) // readWitness reports storage that fails
+	_ = k.bucket().Answer(ctx, self.Name) // read reports storage that fails
 }
 
-// readWitness returns the witness's state. It tests reading and writing if the witness is new to this
+// read returns the witness's state. It tests reading and writing if the witness is new to this
 // process, or if the last access is old, has failed or was given up.
-func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State {
+func (k *witnessKeeper) read(ctx context.Context, log *raftlog.Log) witness.State {
+	n := k.node
 	state := log.WitnessState(ctx, false)
-	isNew := state.ID != n.witness.checked
-	if state.ID == 0 || !isNew && time.Since(n.witness.checkedAt) < witnessInterval && state.Err == nil && !n.witness.late.Swap(false) {
+	isNew := state.ID != k.checked
+	if state.ID == 0 || !isNew && time.Since(k.checkedAt) < witnessInterval && state.Err == nil && !k.late.Swap(false) {
 		return state
 	}
 	if isNew {
@@ -158,15 +163,16 @@ func (n *Node) readWitness(ctx context.Context, log *raftlog.Log) witness.State 
 		}
 	}
 	state = log.WitnessState(ctx, true)
-	n.witness.checked, n.witness.checkedAt = state.ID, time.Now()
+	k.checked, k.checkedAt = state.ID, time.Now()
 	if isNew && witnessbucket.IsSeaweedFS(state.Location) {
 		n.log.WithField("witness", state.Location).Warn(health.SeaweedWitness)
 	}
 	return state
 }
 
-// changeWitness makes the change that the table above calls for, if this node leads.
-func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witness.State) error {
+// change makes the change that the table above calls for, if this node leads.
+func (k *witnessKeeper) change(ctx context.Context, log *raftlog.Log, state witness.State) error {
+	n := k.node
 	if !log.Status().Leads || n.WaitsFor() != "" { // a node that is not ready may not know the members
 		return nil
 	}
@@ -174,8 +180,8 @@ func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witnes
 	lost := errors.Is(state.Err, witness.ErrMissing) || errors.Is(state.Err, witness.ErrDamaged)
 	switch {
 	case len(log.Members().Members) == 1:
-		if !n.witness.probed && state.ID == 0 {
-			n.witness.probed = true
+		if !k.probed && state.ID == 0 {
+			k.probed = true
 			if err := n.probeWitness(ctx); err != nil {
 				n.log.WithError(err).WithField("witness", want).Warn("cannot use --witness: until that is fixed, a second node adds no failover")
 			}
@@ -185,15 +191,15 @@ func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witnes
 		return nil
 	}
 	peer := without(voters, n.id.Node)[0]
-	if err := n.askPeer(ctx, peer, 0); err != nil {
+	if err := k.askPeer(ctx, peer, 0); err != nil {
 		return err
 	}
 	if want == witness.None {
 		return log.RemoveWitness(ctx)
 	}
-	next, err := n.nextWitness(ctx, log)
+	next, err := k.next(ctx, log)
 	if err == nil {
-		if err = n.askPeer(ctx, peer, next.ID); err != nil && lost && want == state.Location {
+		if err = k.askPeer(ctx, peer, next.ID); err != nil && lost && want == state.Location {
 			// The peer misses a record that this node may have written into a bare mount point.
 			err = fmt.Errorf("this node cannot read the witness's record, and the other node cannot read its replacement: check this node's access first: %w", err)
 		}
@@ -204,22 +210,23 @@ func (n *Node) changeWitness(ctx context.Context, log *raftlog.Log, state witnes
 	if err != nil {
 		return err
 	}
-	n.witness.candidate = witness.Member{} // from here on it may have been a voter
+	k.candidate = witness.Member{} // from here on it may have been a voter
 	return log.AddWitness(ctx, next)
 }
 
-// nextWitness returns a witness at --witness whose record exists and has never had a vote.
-func (n *Node) nextWitness(ctx context.Context, log *raftlog.Log) (witness.Member, error) {
-	if m := n.witness.candidate; m.ID != 0 {
-		if _, err := witness.NewStore(n.witness.bucket(), n.id.Cluster, m.ID).Read(ctx); !errors.Is(err, witness.ErrMissing) {
+// next returns a witness at --witness whose record exists and has never had a vote.
+func (k *witnessKeeper) next(ctx context.Context, log *raftlog.Log) (witness.Member, error) {
+	n := k.node
+	if m := k.candidate; m.ID != 0 {
+		if _, err := witness.NewStore(k.bucket(), n.id.Cluster, m.ID).Read(ctx); !errors.Is(err, witness.ErrMissing) {
 			return m, err
 		}
 	}
-	if err := n.witness.bucket().CheckAtomic(ctx); err != nil {
+	if err := k.bucket().CheckAtomic(ctx); err != nil {
 		return witness.Member{}, err
 	}
 	m, err := log.CreateWitness(ctx, n.set.Witness)
-	n.witness.candidate = m // also after an error, which may have left a record
+	k.candidate = m // also after an error, which may have left a record
 	return m, err
 }
 
