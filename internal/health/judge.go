@@ -163,7 +163,7 @@ func (r *Report) judgeFormation() {
 		n := &r.Nodes[i]
 		r.add(CodeTooFew, n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
 			"Start the missing nodes, or add them with keelson join. "+
-				"Without that command, a node that was removed needs an empty data directory: move its old one aside. "+
+				"Without that command, a node that you have removed needs an empty data directory: move its old one aside. "+
 				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 	voters := r.count((*Node).Votes)

@@ -24,10 +24,7 @@ func AskWriter(ctx context.Context, bucket Bucket) (_ Claim, running bool, _ err
 	if err != nil {
 		return Claim{}, false, err
 	}
-	patience := Patience(bucket)
-	if holder.Prompt {
-		patience = slack
-	}
+	patience := holder.answersWithin(Patience(bucket))
 	var unasked error                                                               // a reader can still see uploads
 	if holder.Name == "" || holder.Name == fmt.Sprintf(writerName, before.writer) { // else a question is open
 		unasked = addQuestion(ctx, bucket, before.writer+1)

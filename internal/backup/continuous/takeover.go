@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -37,6 +38,14 @@ func Patience(bucket Bucket) time.Duration {
 		return slack
 	}
 	return fenceInterval + slack
+}
+
+// answersWithin returns how long the writer of a claim can take to answer, if others take up to patience.
+func (h header) answersWithin(patience time.Duration) time.Duration {
+	if h.Prompt {
+		return min(patience, slack)
+	}
+	return patience
 }
 
 // process identifies a writer to others on its machine, which need not wait if it has exited.
@@ -92,9 +101,11 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 		return err
 	}
 	drill := drillPrefix + s.name
+	revision, _ := s.Store.Revision()
+	recovered := s.isPrompt() && bump.IsRecovery(newest.Newest.Revision, revision) // so the holder may be in the other cluster
 	c := contender{
 		own: holder.Session == s.Session, sameData: continues || cmp.Or(holder.Data, newest.tip.Data) == s.name,
-		sameLog: s.Shared || s.writer != 0 || holder.Home.is(homeOf(s.DataDir)),
+		sameLog: s.Shared && !recovered || s.writer != 0 || holder.Home.is(homeOf(s.DataDir)),
 		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.exited(),
 		drill:   b.has(drill), answered: time.Since(s.answered) < askInterval,
 	}
@@ -135,10 +146,12 @@ func (s *Shipper) ask(ctx context.Context, b *Backup, holder header) error {
 			return err
 		}
 	}
-	s.Log.WithField("server", holder.Server).Infof("taking over the continuous backup in %v, unless its previous server is still running", s.Patience)
+	patience := holder.answersWithin(s.Patience)
+	s.Log.WithField("server", holder.Server).
+		Infof("taking over the continuous backup in %v, unless its previous server is still running", patience)
 	const checks = 30
 	for range checks {
-		jobs.Sleep(ctx, s.Patience/checks)
+		jobs.Sleep(ctx, patience/checks)
 		if err := cmp.Or(ctx.Err(), checkFence(ctx, s.Bucket, b.writer)); err != nil {
 			return err
 		}

@@ -5,6 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // A server on another machine has a diverged copy of the data, and the writer is idle on S3.
@@ -33,6 +36,39 @@ func TestTakeoverAsksWriter(t *testing.T) {
 			if !want.takes {
 				expectError(t, err, "another running server")
 				writer.expectReasons(reasonFirst)
+			}
+		})
+	}
+}
+
+// A node that was recovered by mistake has the name of its old cluster's data, but not that cluster's log.
+func TestRecoveredNodeAsksWriter(t *testing.T) {
+	for _, running := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			bucket := newMemBucket()
+			leader, recovered := newServer(t, bucket, "a"), newServer(t, bucket, "a")
+			for i, s := range []*server{leader, recovered} {
+				s.Session, s.Patience, s.Interval = fmt.Sprint(i), Patience(bucket), time.Second
+				s.Shared, s.DataDir = true, t.TempDir()
+				s.put("k", s.Session)
+			}
+			revision, _ := recovered.Store.Revision()
+			testaid.Must(t, recovered.Store.Raise(t.Context(), revision, bump.Survivor))
+			leader.sync()
+			if running {
+				go leader.Shipper.Run(t.Context(), nil)
+			}
+			began := time.Now()
+			err := recovered.flush()
+			if (err != nil) != running || time.Since(began) > slack {
+				t.Errorf("beside a leader that runs (%v): %v after %v", running, err, time.Since(began))
+			}
+			if running {
+				expectError(t, err, "another running server")
+				leader.put("later", "")
+				<-time.After(time.Minute)
+				leader.expectReasons(reasonFirst)
+				leader.expect(Query{}, leader.live())
 			}
 		})
 	}

@@ -16,6 +16,7 @@
 // of a gap in the revisions. Readers infer it from the size:
 //
 //   - Data that is far ahead of its own continuous backup was repaired (IsRestore). A restore renames the data instead.
+//   - A node that is far from its cluster's continuous backup may not share the log of that backup's writer (IsRecovery).
 //   - A delete after a gap of at least Restore comes from a repair, and a restore warns of it.
 //   - Older releases continue the history only across a gap that is a multiple of Lazy.
 package bump
@@ -49,6 +50,9 @@ const (
 
 // IsRestore reports whether revision is so far above earlier that a restore or a repair lies between them.
 func IsRestore(earlier, revision int64) bool { return revision-earlier >= Restore/2 }
+
+// IsRecovery reports whether two revisions are so far apart that one side has continued without the other.
+func IsRecovery(a, b int64) bool { return max(a-b, b-a) >= Survivor/2 }
 
 // ForAge exceeds the writes that can have followed a backup of this age. It grows with time, so a
 // second restore also exceeds the first.
