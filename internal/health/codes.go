@@ -83,6 +83,7 @@ const (
 	CodeBehind       Code = "behind"
 	CodeSnapshot     Code = "snapshot"
 	CodeLearner      Code = "learner"
+	CodeNoVote       Code = "no-vote"
 	CodeNotMember    Code = "not-member"
 	CodeMoved        Code = "moved"
 	CodeLink         Code = "link"
@@ -291,6 +292,10 @@ var codeTable = []struct {
 		{
 			CodeLearner, problem, "A node is a learner, so it has no vote and serves no clients.",
 			"Wait if it was started with `--join`. Otherwise promote it.", "cluster.md#add-a-node-by-hand",
+		},
+		{
+			CodeNoVote, problem, "A node serves without a vote, because its Kubernetes Node was deleted.",
+			"Restart its kubelet to register the Node again, or switch the machine off to retire it.", "join.md#remove-a-node",
 		},
 		{
 			CodeNotMember, problem, "A node is missing from its own member list.",

@@ -166,6 +166,12 @@ func (r *Report) judgeFormation() {
 				"Without that command, a node that you have removed needs an empty data directory: move its old one aside. "+
 				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
+	for i := range r.Nodes {
+		if n := &r.Nodes[i]; n.Standby && n.Serving {
+			r.add(CodeNoVote, n, n.Label()+" has no vote, because its Kubernetes Node was deleted, so it cannot stand in for a node that fails.",
+				"To keep the machine, restart its kubelet or k3s, which registers the Node again. To retire it, switch it off now.")
+		}
+	}
 	voters := r.count((*Node).Votes)
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
 		r.warn(CodeClusterSize, nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),

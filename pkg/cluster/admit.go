@@ -38,7 +38,10 @@ func (n *Node) describe(ctx context.Context, caller profile) (profile, error) {
 
 func (n *Node) profile() profile {
 	log := n.newest()
-	p := profile{PeerURLs: n.self.PeerURLs, Cluster: n.id.Cluster, ID: n.id.Node, Leader: log.Status().Leader, Members: log.Members().Members}
+	p := profile{PeerURLs: n.self.PeerURLs, Cluster: n.id.Cluster, ID: n.id.Node, Members: log.Members().Members}
+	if leader := log.Status().Leader; hasLeader(n, leader) {
+		p.Leader = leader
+	}
 	if self, ok := log.Members().Member(n.id.Node); ok {
 		p.PeerURLs = self.PeerURLs
 	}

@@ -104,7 +104,10 @@ func TestDeletedNodesOfRunningMachines(t *testing.T) {
 			return nil
 		})
 	}
-	a.shows("serves without a vote", "!serves no clients")
+	a.shows("serves without a vote", "has no vote, because", "!serves no clients")
+	c.halt() // a recovery must not take a standby for a node that serves
+	testaid.Eventually(t, "the standby has no leader", func() bool { return !a.look(b).Serving })
+	c.start().serves()
 	a.register(a, b)
 	c.awaitVoters(3, 3)
 	if after := oneCluster("watched", all...); fmt.Sprint(after) != fmt.Sprint(before) {

@@ -131,18 +131,10 @@ func (r rejoiner) askMember(ctx context.Context, address string, members []raftl
 	defer cancel()
 	former := raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}
 	err = raftpeer.Visit(address, address, plainCredentials(r.certs), func(conn *grpc.ClientConn) (err error) {
-		node, err = departure.MayReturn(ctx, linearizable{pb.NewKVClient(conn)}, former, members)
+		node, err = departure.MayReturn(ctx, departure.Remote{KV: pb.NewKVClient(conn)}, former, members)
 		return err
 	})
 	return node, err
-}
-
-// linearizable reads another node's data.
-type linearizable struct{ kv pb.KVClient }
-
-// Range implements departure.Reader.
-func (l linearizable) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return l.kv.Range(ctx, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
 }
 
 // setAside can be repeated, until the node's identity goes with the Raft log.

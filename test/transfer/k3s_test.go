@@ -134,7 +134,7 @@ func (k *k3s) systemctl(args string) bool {
 		return k.service != nil
 	case "start keelson", "enable --now keelson":
 		if k.service == nil {
-			settings, err := generated.Merge(k.path("/etc/keelson/keelson.yaml", ""))
+			settings, err := generated.Merge(k.path("/etc/keelson/keelson.yaml"), "")
 			testaid.Must(k.t, err)
 			k.write("/keelson.yaml", k.here(string(settings)))
 			k.service = harness.StartProcess(k.t, k.root, "keelson", harness.KeelsonBinary(k.t), "--config-file=keelson.yaml", "--unix-socket-group=",

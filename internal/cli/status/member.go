@@ -277,8 +277,7 @@ func (m *removal) try(ctx context.Context) error {
 			return err
 		}
 		if m.target == nil {
-			cli.Printf(m.cmd, "%s is not a member, so there is nothing to remove; the members are %s", printable.Line(m.name), labels(r.Nodes))
-			return nil
+			return m.keepOut(ctx, r)
 		}
 	}
 	if r.Node(m.target.ID) != nil {
@@ -396,15 +395,19 @@ func keepsMajority(r *health.Report, id string) error {
 	return transient{fmt.Errorf("without %s, the cluster would have no majority: %s", printable.Line(r.Node(id).Label()), next), patient}
 }
 
+func (m *removal) configFor(endpoint string) remote.Config {
+	c := m.prober.Config
+	c.Endpoints, c.DialTimeout = []string{endpoint}, max(c.DialTimeout, m.prober.Timeout)
+	return c
+}
+
 // send requests the removal once.
 func (m *removal) send(ctx context.Context, endpoint string) error {
 	id, err := strconv.ParseUint(m.target.ID, 16, 64)
 	if err != nil {
 		return fmt.Errorf("the server reports a bad member ID: %w", err)
 	}
-	c := m.prober.Config
-	c.Endpoints, c.DialTimeout = []string{endpoint}, max(c.DialTimeout, m.prober.Timeout)
-	client, err := remote.Dial(ctx, c)
+	client, err := remote.Dial(ctx, m.configFor(endpoint))
 	if err != nil {
 		return transient{err, true}
 	}

@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
@@ -92,6 +94,16 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUsage, "member remove"+c.at("a"), "name one member")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
+	client := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{c.endpoint("a")}})
+	for _, name := range []string{"cp9", "abc"} { // as if the leader had removed it for a deleted Node
+		testaid.Eventually(t, "the record is written", func() bool {
+			_, err := client.Put(t.Context(), ".keelson/nodes/abc", `{"node": "cp9", "removed": "2026-01-01T00:00:00Z"}`)
+			return err == nil
+		})
+		clitest.Settles(t, clitest.ExitOK, "member remove "+name+" --dry-run"+c.at("a"), "would keep "+name+" out")
+		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "now stays out")
+		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "nothing to remove")
+	}
 	clitest.Settles(t, clitest.ExitOK, status, "two voting nodes", clitest.Warned)
 }
 

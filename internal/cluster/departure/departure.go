@@ -255,7 +255,7 @@ func describe(links map[uint64]link, members []member) (notes []string) {
 		switch {
 		case i < 0 && time.Since(l.Removed) < noteTime:
 			notes = append(notes, fmt.Sprintf("Member %x was removed, because its Node %s was deleted. "+
-				"It rejoins if it starts again.", id, l.Node))
+				"It rejoins if it starts again, unless you run keelson member remove %[1]x.", id, l.Node))
 		case i < 0 || !members[i].gone:
 		case members[i].standby:
 			notes = append(notes, fmt.Sprintf("The Node %s was deleted, so its member serves without a vote until the Node is back, "+

@@ -4,11 +4,22 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
+
+// Remote reads a member's data through etcd's API.
+type Remote struct{ KV pb.KVClient }
+
+// Range implements Reader, with a linearizable read.
+func (m Remote) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return m.KV.Range(ctx, &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
+}
 
 // MayReturn returns the name of the deleted Node if that is why former was removed, and no member has taken its place.
 // Otherwise it returns "", and the node stays out.
@@ -27,6 +38,18 @@ func mayReturn(links map[uint64]link, former clusterspec.Member, members []clust
 		return m.ID == former.ID || started(m) && (hasName || shareURL(m, former))
 	}
 	return !l.Removed.IsZero() && !slices.ContainsFunc(members, hasPlace)
+}
+
+// ReturnKeys returns the keys whose deletion keeps out a member that was removed for a deleted Node. name is its ID or its Node.
+func ReturnKeys(ctx context.Context, st Reader, name string) (keys []string, _ error) {
+	links, err := readLinks(ctx, st)
+	for id, l := range links {
+		hex := strconv.FormatUint(id, 16)
+		if named := strings.EqualFold(l.Node, name) || strings.EqualFold(hex, name); named && !l.Removed.IsZero() {
+			keys = append(keys, linkPrefix+hex)
+		}
+	}
+	return keys, err
 }
 
 // started is false for a member that has never been up, such as the one of an interrupted return.
