@@ -140,9 +140,14 @@ func TestLeaderAnswersAtWitness(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	a, _ := newPair(t)
-	testaid.Eventually(t, "the leader answers", func() bool {
-		leader, err := witnessbucket.Ask(t.Context(), objstore.Directory(a.cfg.Cluster.Witness))
-		testaid.Must(t, err)
-		return leader != ""
-	})
+	alone := newMachines(t, 1)[0] // as after its peer was removed, which takes the witness's vote
+	alone.cfg.Cluster.Witness = t.TempDir()
+	for _, m := range []*machine{a, alone.start().serves()} {
+		testaid.Eventually(t, "the leader answers", func() bool {
+			leader, err := witnessbucket.Ask(t.Context(), objstore.Directory(m.cfg.Cluster.Witness))
+			testaid.Must(t, err)
+			return leader != ""
+		})
+	}
+	alone.halt() // before its witness's directory goes
 }

@@ -112,7 +112,7 @@ func (k *witnessKeeper) run(ctx context.Context) {
 		log := n.newest()
 		state := k.read(trying, log)
 		err := k.change(trying, log, state)
-		if state.ID != 0 && state.Err == nil && n.set.namesWitness() && log.Status().Leads {
+		if state.Err == nil && n.set.namesWitness() && log.Status().Leads { // also if the witness has no vote
 			k.answer(trying, n.self)
 		}
 		cancel()
