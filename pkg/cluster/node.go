@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/turn"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -110,7 +111,10 @@ type Node struct {
 	visits  sync.WaitGroup // of lookAgain
 }
 
-var _ datastore.Node = (*Node)(nil)
+var (
+	_ datastore.Node = (*Node)(nil)
+	_ peered.Node    = (*Node)(nil)
+)
 
 // IDs implements datastore.Node.
 func (n *Node) IDs() (cluster, node uint64) { return n.id.Cluster, n.id.Node }

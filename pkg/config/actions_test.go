@@ -1,8 +1,6 @@
 package config
 
 import (
-	"context"
-	"errors"
 	"os"
 	"regexp"
 	"slices"
@@ -10,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestAutomaticPage loads the example of docs/automatic.md, and then mistypes it.
@@ -23,11 +20,8 @@ func TestAutomaticPage(t *testing.T) {
 	if got := c.Server.DisableActions; !slices.Equal(got, []string{"deleted_node", "slow_leader"}) {
 		t.Errorf("the example turns off %q", got)
 	}
-	c, err = parse([]string{"--config-file", writeFile(t, strings.Replace(example, "deleted_node", "deleted_nodes", 1))}, nil)
-	testaid.Must(t, err)
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := embed.Start(ended, c.Server); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), `"deleted_nodes"`) {
+	_, err = parse([]string{"--config-file", writeFile(t, strings.Replace(example, "deleted_node", "deleted_nodes", 1))}, nil)
+	if err == nil || !strings.Contains(err.Error(), `"deleted_nodes"`) {
 		t.Errorf("a mistyped name: %v", err)
 	}
 }

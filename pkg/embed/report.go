@@ -5,45 +5,24 @@ import (
 	"errors"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
-	"github.com/keelson-io/keelson/internal/cluster/duty"
-	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
 type (
 	hasRoster interface{ Roster() driver.Roster }
-	hasPeers  interface {
-		ControlConn(id uint64) *grpc.ClientConn
-		Role() duty.Role
-		SnapshotTurn(ctx context.Context, limit time.Duration) (release func(), err error)
-		Deadlines() deadlines.Keeper
-		Relay() *relay.Switch
-		Vitals() health.Progress
-		CheckWitness(ctx context.Context) witness.State
-		Formation() (size int, rival string)
-		RivalWrites(ctx context.Context) string
-		History() uint64
-		MovedTo() []string
-		Departures() []string
-		ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
-	}
+	hasPeers  = peered.Node
 )
-
-var _ hasPeers = (*cluster.Node)(nil)
 
 // newReporter returns what answers keelson status.
 func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
