@@ -44,7 +44,8 @@ func (m *machine) request() *seat.Request {
 func (m *machine) recover() *machine {
 	m.t.Helper()
 	r := m.request()
-	if m.start().serves(); !r.End() {
+	m.start().serves()
+	if !r.End() {
 		m.t.Fatal("the node serves, and has not taken the request")
 	}
 	return m

@@ -97,6 +97,7 @@ func TestJobs(t *testing.T) {
 		{words: "member elsewhere --moved", job: JobKeep},
 		{words: "member elsewhere seated", job: JobKeep},
 		{words: "member --rejoin", refusal: ErrNoCluster},
+		{words: "member serving --recover", job: JobForce}, // a member without a vote still names its dead leader
 		{words: "member one --rejoin", refusal: ErrNoMajority},
 		{words: "member --recover", job: JobForce},
 		{words: "member one --recover", job: JobKeep},

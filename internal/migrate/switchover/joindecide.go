@@ -124,13 +124,14 @@ func (s situation) leavesPair(job Job) bool {
 
 func (s situation) job() (Job, error) {
 	wasRemoved := s.isLed() && len(s.members(s.isOwn)) == 0
+	serves := s.Serving && (s.isLed() || !s.Recover) // a member without a vote is slow to forget a leader that has lost power
 	switch {
 	case s.Split != nil:
 		return "", ErrTwoClusters.Errorf("%s belong to different clusters: stop keelson on all nodes of the one to give up%s",
 			strings.Join(s.Split, " and "), s.writes())
 	case s.Rejoin && !s.reachesNamed():
 		return "", s.errNotNamed()
-	case s.Serving && !s.Foreign && s.Original == "" && !wasRemoved:
+	case serves && !s.Foreign && s.Original == "" && !wasRemoved:
 		return JobKeep, nil
 	case s.Rejoin:
 		return JobAdd, s.checkLeader()
