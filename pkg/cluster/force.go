@@ -73,7 +73,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	}
 	if n.set.requested && (seat.RequestIn(n.dir) == seat.NoRequest || seat.TakeRequest(n.dir) != nil) {
 		n.log.Warn("keelson join --recover has ended, so this node stays a member of its cluster")
-		return nil
+		return nil //nolint:nilerr // a request that cannot be taken is not in force
 	}
 	opt.ForcedBump = bump.Survivor
 	if err := raftlog.ForceNewCluster(ctx, opt, n.self); err != nil {

@@ -2,7 +2,6 @@ package embed
 
 import (
 	"context"
-
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"

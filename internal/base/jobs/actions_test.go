@@ -14,13 +14,13 @@ import (
 
 func TestDisabledActions(t *testing.T) {
 	for names, want := range map[string]string{
-		"":                             "",
-		"none":                         "",
-		"slow_leader":                  "slow_leader",
-		" Slow-Leader, rejoin,rejoin,": "rejoin, slow_leader",
-		"rejoin,all":                   Join(switchable),
-		"slow":                         "refused",
-		"lease_expiry":                 "refused", // a job, but not an action
+		"":                            "",
+		"none":                        "",
+		"slow_leader":                 "slow_leader",
+		"Slow-Leader, rejoin,rejoin,": "rejoin, slow_leader",
+		"rejoin,all":                  Join(switchable),
+		"slow":                        "refused",
+		"lease_expiry":                "refused", // a job, but not an action
 	} {
 		a, err := NewActions(strings.Split(names, ","))
 		if err != nil {

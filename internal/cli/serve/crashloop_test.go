@@ -88,7 +88,7 @@ func TestFailureIsToldToSystemd(t *testing.T) {
 	p.ExpectExit()
 	database := filepath.Join(s.Dir, "data", "keelson.db")
 	testaid.Must(t, os.Rename(database, database+".away"))
-	for !strings.HasPrefix(told(), "STATUS=failed: ") { //nolint:revive // told fails the test if nothing more comes
+	for !strings.HasPrefix(told(), "STATUS=failed: ") { // told fails the test if nothing more comes
 	}
 	p.Ends()
 	testaid.Must(t, os.Rename(database+".away", database))
