@@ -59,7 +59,7 @@ func (m *machine) look(at *machine) clusterspec.View {
 	return view
 }
 
-// The majority serves when it meets the recovered node. It goes on, and that node returns to it.
+// The majority serves when it meets the recovered node. It continues, and that node returns to it.
 func TestMistakenRecovery(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()

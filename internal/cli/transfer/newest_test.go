@@ -23,7 +23,7 @@ import (
 
 const newerBackup = string(health.CodeNewerBackup)
 
-// outrun leaves a site without data. Its continuous backup ends with the value "shipped", and its snapshots go on to "saved"
+// outrun leaves a site without data. Its continuous backup ends with the value "shipped", and its snapshots continue to "saved"
 // and "last". flags apply to each start.
 func (s *site) outrun(log string, flags ...string) {
 	s.t.Helper()
