@@ -102,6 +102,10 @@ edge: $(call path,$(KEELSON_KUBERNETES_BIN)) ## compare disk wear, memory and a 
 steady: ## compare disk wear and memory at 5 and 50 updates a second; needs root (11 minutes)
 	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -readme README.md steady
 
+.PHONY: nodes
+nodes: $(call path,$(KEELSON_KUBERNETES_BIN)) ## measure CPU time, memory and disk use with 1 to 500 simulated nodes; needs root (16 minutes)
+	$(BENCH_RUN) ./kube -dir $(BENCH_DIR) -programs $< -readme ../docs/requirements.md nodes
+
 $(KEELSON_CACHE)/kubernetes-server-%/bin:
 	$(call conda,$(KEELSON_CACHE)/kubernetes-server-$*,kubernetes-server=$*,KEELSON_KUBERNETES_BIN)
 

@@ -71,14 +71,13 @@ func edgeSystem(name, dir string) (systems.System, error) {
 
 // runEdge starts a control plane on each system, one after the other, and measures them side by side.
 func runEdge(ctx context.Context, s settings) (err error) {
-	if _, err := exec.LookPath("strace"); err != nil || os.Geteuid() != 0 || s.programs == "" {
-		return errors.New("edge needs root, strace and -programs")
+	if _, err := exec.LookPath("strace"); err != nil {
+		return errors.New("edge needs strace")
 	}
-	version, err := exec.CommandContext(ctx, filepath.Join(s.programs, "kube-apiserver"), "--version").Output()
+	release, err := installedRelease(ctx, s.programs)
 	if err != nil {
 		return err
 	}
-	release := harness.KubeRelease{Version: strings.TrimSpace(strings.TrimPrefix(string(version), "Kubernetes "))}
 	dir, err := os.MkdirTemp(s.dir, "edge")
 	if err != nil {
 		return err
@@ -128,6 +127,15 @@ func runEdge(ctx context.Context, s settings) (err error) {
 	table := edgeTable(release, window, results)
 	fmt.Fprint(os.Stdout, table)
 	return errors.Join(err, report.ReplaceTable(s.readme, "edge", table))
+}
+
+// installedRelease returns the release of the programs that a control plane runs.
+func installedRelease(ctx context.Context, programs string) (harness.KubeRelease, error) {
+	if os.Geteuid() != 0 || programs == "" {
+		return harness.KubeRelease{}, errors.New("a control plane needs root and -programs")
+	}
+	version, err := exec.CommandContext(ctx, filepath.Join(programs, "kube-apiserver"), "--version").Output()
+	return harness.KubeRelease{Version: strings.TrimSpace(strings.TrimPrefix(string(version), "Kubernetes "))}, err
 }
 
 // startDatastores builds and starts the named systems. After an error it returns those that run.

@@ -25,6 +25,7 @@ const usage = `kube measures through a real kube-apiserver.
   go run ./kube [flags] tasks    how long two kubectl commands take
   go run ./kube [flags] edge     disk wear, CPU time and memory below an idle control plane; needs root
   go run ./kube [flags] steady   the same at 5 and 50 updates a second, with etcd's client; needs root
+  go run ./kube [flags] nodes    CPU time, memory and disk use with 1 to 500 simulated nodes; needs root
   go run ./kube [flags] prepare  only build the programs for reads and tasks
 
 Flags:
@@ -52,7 +53,7 @@ var suites = map[string]suite{
 }
 
 // onDevices are the measurements that give each system its own disk.
-var onDevices = map[string]func(context.Context, settings) error{"edge": runEdge, "steady": runSteady}
+var onDevices = map[string]func(context.Context, settings) error{"edge": runEdge, "steady": runSteady, "nodes": runNodes}
 
 func main() {
 	var s settings
@@ -60,8 +61,8 @@ func main() {
 	flag.StringVar(&s.versions, "versions", harness.KubeReleases[0].Name(), "`releases` of Kubernetes, separated by commas")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
-	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge and steady)")
-	flag.StringVar(&s.programs, "programs", "", "for edge, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
+	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge, steady and nodes)")
+	flag.StringVar(&s.programs, "programs", "", "for edge and nodes, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often reads and tasks are measured on each system")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), usage)

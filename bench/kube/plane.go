@@ -100,20 +100,22 @@ func leasesIn(namespace string) string {
 	return "/apis/coordination.k8s.io/v1/namespaces/" + namespace + "/leases"
 }
 
+// leaseRenewal is a patch that needs a microTime.
+const leaseRenewal = `{"spec": {"holderIdentity": "edge", "leaseDurationSeconds": 40, "renewTime": %q}}`
+
+func microTime() string { return time.Now().UTC().Format("2006-01-02T15:04:05.000000Z") }
+
 // startHeartbeats sends the writes of the parts of k3s that do not run: the kubelet, the cloud controller and its own controllers.
 func (p *controlPlane) startHeartbeats(ctx context.Context) error {
-	const (
-		renewal = `{"spec": {"holderIdentity": "edge", "leaseDurationSeconds": 40, "renewTime": %q}}`
-		status  = `{"status": {"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": %q}]}}`
-	)
+	const status = `{"status": {"conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": %q}]}}`
 	for _, h := range []struct {
 		collection, name, subresource, patch string
 		every                                time.Duration
 	}{
-		{"/api/v1/nodes", "edge", "/status", status, 5 * time.Minute},
-		{leasesIn("kube-node-lease"), "edge", "", renewal, 10 * time.Second},
-		{leasesIn("kube-system"), "k3s-cloud-controller-manager", "", renewal, 2 * time.Second},
-		{leasesIn("kube-system"), "k3s", "", renewal, 2 * time.Second},
+		{nodesPath, "edge", "/status", status, 5 * time.Minute},
+		{leasesIn("kube-node-lease"), "edge", "", leaseRenewal, 10 * time.Second},
+		{leasesIn("kube-system"), "k3s-cloud-controller-manager", "", leaseRenewal, 2 * time.Second},
+		{leasesIn("kube-system"), "k3s", "", leaseRenewal, 2 * time.Second},
 	} {
 		if h.collection == leasesIn("kube-system") && !p.elects() {
 			continue
@@ -123,7 +125,7 @@ func (p *controlPlane) startHeartbeats(ctx context.Context) error {
 		}
 		p.running.Go(func() {
 			for ; ctx.Err() == nil; systems.Sleep(ctx, h.every) {
-				patch := fmt.Sprintf(h.patch, time.Now().UTC().Format("2006-01-02T15:04:05.000000Z"))
+				patch := fmt.Sprintf(h.patch, microTime())
 				if _, err := p.api.call(ctx, http.MethodPatch, h.collection+"/"+h.name+h.subresource, patch); err != nil {
 					p.missed.CompareAndSwap(nil, &err)
 				}
