@@ -66,7 +66,7 @@ func (a *Authority) template(name string) *x509.Certificate {
 	}
 }
 
-// Issue writes a certificate and its key, for a client or, with addresses, for a server.
+// Issue writes a certificate and its key, for a client or, with addresses or host names, for a server.
 // The certificate of a peer is also valid for a client.
 func (a *Authority) Issue(certFile, keyFile string, peer bool, addresses ...string) {
 	a.t.Helper()
@@ -78,7 +78,11 @@ func (a *Authority) Issue(certFile, keyFile string, peer bool, addresses ...stri
 		leaf.ExtKeyUsage = append(leaf.ExtKeyUsage, x509.ExtKeyUsageClientAuth)
 	}
 	for _, address := range addresses {
-		leaf.IPAddresses = append(leaf.IPAddresses, net.ParseIP(address))
+		if ip := net.ParseIP(address); ip != nil {
+			leaf.IPAddresses = append(leaf.IPAddresses, ip)
+		} else {
+			leaf.DNSNames = append(leaf.DNSNames, address)
+		}
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	check(a.t, err)

@@ -1,19 +1,25 @@
-// Package docspage runs the commands of the documentation. A test reads a page, takes its
-// commands in order, and runs them on machines, which are directories here:
+// Package docspage runs the commands of the documentation. A test reads a page, and takes its
+// commands in order. A command that no test takes is an error.
 //
-//	page := docspage.Open(t, "docs/cluster.md")
+// A procedure for the package runs unchanged on the hosts of a Site, which have systemd and the
+// package's files. What it prints must match the block fenced as "output" that follows it:
+//
+//	next := docspage.Open(t, "docs/restore.md").Steps(t, "Restore a server")
+//	cp1 := docspage.NewSite(t).Host("cp1", "10.0.0.1")
+//	cp1.Do(next())
+//
+// Other commands need no root, and run on a Machine, which is a directory:
+//
 //	m := docspage.NewMachine(t, []string{"etcdctl"}, "10.0.0.1", address)
 //	m.Run(page.Take(t, "Grow from one node", "etcdctl member list"))
 //
-// A command runs exactly as it is on the page. Text that must differ here (host names,
-// paths, omissions) is in the machine's table. A command with other such text fails, and
-// so does a command that no test takes. Blocks fenced as "output" or "mermaid" have no commands.
+// Text that must differ there (host names, paths, omissions) is in the machine's table. A command
+// with other such text fails.
 package docspage
 
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -24,39 +30,22 @@ import (
 
 // Page is a page of the documentation.
 type Page struct {
-	name string
+	name   string
+	blocks []Block
 
 	mu sync.Mutex
 	// Guarded by mu.
-	left []command // not taken yet
+	left  []command // not taken yet
+	taken []command
 }
-
-// command is a command of a page: a line of a block, with its continuation lines, or a
-// command in the text.
-type command struct {
-	section string // the heading above it
-	text    string
-	inline  bool // in the text, not in a block
-}
-
-var (
-	heading = regexp.MustCompile(`^#+ (.*)$`)
-	span    = regexp.MustCompile("`([^`]+)`")
-	spaces  = regexp.MustCompile(`\s+`)
-	file    = regexp.MustCompile("(?ms)^```[a-z]+\n(.*?)^```$")
-	// illustration matches sample output or a diagram, also in a numbered step.
-	illustration = regexp.MustCompile("(?ms)^ *```(output|mermaid)\n.*?^ *```$")
-	// inText matches a command in the text: a program with arguments. kill, make, and
-	// names without arguments do not count.
-	inText = regexp.MustCompile(`^(keelson|etcdctl|etcdutl|systemctl|runuser|chown|aws|k3s|pg_dump|pg_restore|psql|sqlite3|curl) \S`)
-)
 
 // Open reads a page, or only the given sections. The test must take all commands there
-// before it ends.
+// before it ends. A command in the text may just name one that the test has taken.
 func Open(t testing.TB, name string, sections ...string) *Page {
 	t.Helper()
-	p := &Page{name: name}
-	for _, c := range commands(Read(t, name)) {
+	blocks, all := parse(Read(t, name))
+	p := &Page{name: name, blocks: blocks}
+	for _, c := range all {
 		if len(sections) == 0 || slices.Contains(sections, c.section) {
 			p.left = append(p.left, c)
 		}
@@ -68,7 +57,8 @@ func Open(t testing.TB, name string, sections ...string) *Page {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for _, c := range p.left {
-			if !t.Failed() {
+			named := c.inline && slices.ContainsFunc(p.taken, func(taken command) bool { return strings.Contains(taken.text, c.text) })
+			if !named && !t.Failed() && !t.Skipped() {
 				t.Errorf("%s, %q: nothing runs %q", name, c.section, c.text)
 			}
 		}
@@ -78,7 +68,8 @@ func Open(t testing.TB, name string, sections ...string) *Page {
 
 // Commands returns the commands of a text: first those in its blocks, then the others.
 func Commands(text string) (blocks, inline []string) {
-	for _, c := range commands(text) {
+	_, all := parse(text)
+	for _, c := range all {
 		if c.inline {
 			inline = append(inline, c.text)
 		} else {
@@ -98,48 +89,6 @@ func Read(t testing.TB, name string) string {
 	return string(text)
 }
 
-// commands returns the commands of a text: the lines of its blocks (indented by four
-// spaces, or fenced), except comments; and each command in the text once.
-func commands(text string) (all []command) {
-	section, fenced := "", false
-	var prose strings.Builder
-	endOfProse := func() {
-		for _, found := range span.FindAllStringSubmatch(prose.String(), -1) {
-			c := command{section: section, text: spaces.ReplaceAllString(found[1], " "), inline: true}
-			known := slices.ContainsFunc(all, func(other command) bool { return other.text == c.text })
-			if inText.MatchString(c.text) && !known {
-				all = append(all, c)
-			}
-		}
-		prose.Reset()
-	}
-	text = illustration.ReplaceAllString(text, "")
-	for line := range strings.Lines(strings.ReplaceAll(text, "\\\n", "")) {
-		line = strings.TrimRight(line, "\n")
-		inBlock, indented := strings.CutPrefix(line, "    ")
-		switch title := heading.FindStringSubmatch(line); {
-		case strings.HasPrefix(line, "```"):
-			fenced = !fenced
-		case !fenced && title != nil:
-			endOfProse()
-			section = title[1]
-		case !fenced && !indented:
-			prose.WriteString(line + "\n")
-		default:
-			endOfProse()
-			if !indented {
-				inBlock = line
-			}
-			inBlock = strings.TrimSpace(inBlock)
-			if inBlock != "" && !strings.HasPrefix(inBlock, "#") {
-				all = append(all, command{section: section, text: inBlock})
-			}
-		}
-	}
-	endOfProse()
-	return all
-}
-
 // Take returns the first command of a section that begins with prefix and was not taken
 // yet. An empty section stands for the whole page.
 func (p *Page) Take(t testing.TB, section, prefix string) string {
@@ -148,7 +97,7 @@ func (p *Page) Take(t testing.TB, section, prefix string) string {
 	defer p.mu.Unlock()
 	for i, c := range p.left {
 		if (section == "" || c.section == section) && strings.HasPrefix(c.text, prefix) {
-			p.left = slices.Delete(p.left, i, i+1)
+			p.left, p.taken = slices.Delete(p.left, i, i+1), append(p.taken, c)
 			return c.text
 		}
 	}
@@ -156,30 +105,37 @@ func (p *Page) Take(t testing.TB, section, prefix string) string {
 	return ""
 }
 
+// Steps returns a function that takes the next block of a section.
+func (p *Page) Steps(t testing.TB, section string) (next func() Block) {
+	return func() Block {
+		t.Helper()
+		return p.takeBlock(t, func(b Block) bool { return b.section == section }, section)
+	}
+}
+
 // File takes the next file of a section, which is a fenced block with a language, and
 // returns it.
 func (p *Page) File(t testing.TB, section string) string {
 	t.Helper()
+	return p.takeBlock(t, func(b Block) bool { return b.section == section && b.Language != "" }, section).Text
+}
+
+// takeBlock takes the first wanted block of which no command was taken yet.
+func (p *Page) takeBlock(t testing.TB, wanted func(Block) bool, section string) Block {
+	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	_, text, _ := strings.Cut(Read(t, p.name), "# "+section+"\n") // an earlier section may have the same lines
-	for _, found := range file.FindAllStringSubmatch(text, -1) {
-		left := slices.Clone(p.left)
-		for _, line := range commands("```\n" + found[1] + "```\n") {
-			at := slices.Index(left, command{section: section, text: line.text})
-			if at < 0 {
-				left = nil
-				break
-			}
-			left = slices.Delete(left, at, at+1)
-		}
-		if left != nil {
-			p.left = left
-			return found[1]
+	for _, b := range p.blocks {
+		commands := b.commands()
+		isLeft := !slices.ContainsFunc(commands, func(c command) bool { return !slices.Contains(p.left, c) })
+		if wanted(b) && isLeft && len(commands) > 0 {
+			p.left = slices.DeleteFunc(p.left, func(c command) bool { return c.block == b.number })
+			p.taken = append(p.taken, commands...)
+			return b
 		}
 	}
-	t.Fatalf("%s has no (other) file in %q", p.name, section)
-	return ""
+	t.Fatalf("%s has no (other) block in %q", p.name, section)
+	return Block{}
 }
 
 // Leave takes commands of a section that no test can run. prefixes are their beginnings.
