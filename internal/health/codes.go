@@ -189,7 +189,7 @@ var codeTable = []struct {
 	{"Servers", []meaning{
 		{
 			CodeDown, problem, "A node or an instance does not answer.",
-			"Start it, or check the network to it. Remove a node that is gone for good.", "cluster.md#replace-a-lost-node",
+			"Start it, or check the network to it. Remove a node that is gone for good.", "cluster-recovery.md#replace-a-lost-node",
 		},
 		{
 			CodeNotServing, problem, "A single server answers, but cannot serve current data.",
@@ -273,7 +273,7 @@ var codeTable = []struct {
 	{"Clusters", []meaning{
 		{
 			CodeNoLeader, problem, "No node confirms a leader, so writes fail.",
-			"Wait a few seconds for the election. If this lasts, check that each node reaches the peer URLs of all others.", "cluster.md",
+			"Wait a few seconds for the election. If this lasts, check that each node reaches the peer URLs of all others.", "requirements.md#ports",
 		},
 		{
 			CodeNoMajority, problem, "Too few voting nodes answer, so writes fail.",
@@ -287,7 +287,7 @@ var codeTable = []struct {
 		},
 		{
 			CodeSnapshot, problem, "A node is receiving a snapshot of the cluster's data.",
-			"Wait, and keep the node running.", "cluster.md#replace-a-lost-node",
+			"Wait, and keep the node running.", "cluster-recovery.md#replace-a-lost-node",
 		},
 		{
 			CodeLearner, problem, "A node is a learner, so it has no vote and serves no clients.",
@@ -307,7 +307,7 @@ var codeTable = []struct {
 		},
 		{
 			CodeLink, problem, "Two running nodes cannot connect to each other.",
-			"Check the firewall, routes and DNS between them.", "cluster.md",
+			"Check the firewall, routes and DNS between them.", "requirements.md#ports",
 		},
 		{
 			CodeLinkSlow, problem, "The link between two nodes is slow, or loses packets.",
@@ -415,7 +415,7 @@ var codeTable = []struct {
 	{"Certificates", []meaning{
 		{
 			CodeCertificate, problem, "A certificate of keelson or its database has expired, or expires within 14 days.",
-			"Replace its file. keelson reads it without a restart.", "tls.md",
+			"Replace its file. keelson reads it without a restart.", "tls.md#renew-a-certificate",
 		},
 		{
 			CodeCertificateRefused, problem, "New connections would refuse a server's certificate.",
@@ -435,7 +435,7 @@ var codeTable = []struct {
 		},
 		{
 			CodeClientRefused, warning, "A connected client will be refused when it reconnects.",
-			"Give it a new certificate, and restart it.", "tls.md",
+			"Give it a new certificate, and restart it.", "tls.md#renew-a-certificate",
 		},
 		{
 			CodeLockedOut, problem, "Authentication refuses a kube-apiserver, so its Kubernetes API is down.",
@@ -445,7 +445,7 @@ var codeTable = []struct {
 	{"Backups", []meaning{
 		{
 			CodeUnprotected, warning, "One dead disk or one wrong deletion would lose data for good.",
-			"Set up a backup to a bucket or another disk.", "backup.md#on-a-schedule",
+			"Set up a backup to a bucket or another disk.", "backup.md#back-up-to-s3",
 		},
 		{
 			CodeProtection, problem, "A server lacks an encryption, retention or history setting that a server on the same data has had.",

@@ -155,7 +155,7 @@ func (r *Report) judgeFormation() {
 			p.Text += " " + n.RivalWrites
 			p.Next = "Choose the cluster to keep, by its writes and not by its revision. Stop keelson on all nodes of the other one, " +
 				"and run keelson join --rejoin there with an address of the chosen one. That sets their writes aside: " +
-				`see "Undo a recovery" in docs/join.md.`
+				`see "Undo a recovery" in docs/cluster-recovery.md.`
 		}
 	}
 	// A member list that is not confirmed may be incomplete.

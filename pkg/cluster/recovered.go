@@ -61,7 +61,7 @@ func (r *rivals) calledBy(caller, own profile) {
 	}
 }
 
-const chooseSide = `Before you give up either side, see "Undo a recovery" in docs/join.md`
+const chooseSide = `Before you give up either side, see "When the old nodes return" in docs/cluster-recovery.md`
 
 // spares reports whether a call must not be answered with the news that the caller was removed. That would stop a cluster that
 // has outlived this node's recovery, with all its newer writes. While the caller cannot be asked, it is spared for now.

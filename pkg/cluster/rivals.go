@@ -34,7 +34,7 @@ const (
 	headerCluster, headerOrigin = "keelson-cluster", "keelson-origin"
 
 	wayBack = `check --data-dir, and that its disk is mounted; if the data is lost, or the node was to join, ` +
-		`move this data directory aside, and follow "Replace the damaged node" in docs/cluster.md`
+		`move this data directory aside, and follow "Replace the damaged node" in docs/cluster-recovery.md`
 )
 
 // rivals notices the nodes of other clusters, and decides whether this node gives way to them.

@@ -39,7 +39,7 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, noDatabase(string(p))
 	case errors.Is(err, sqlite.ErrLocked):
-		return nil, fmt.Errorf("%w: stop that process, or check a copy of all files of the directory", err)
+		return nil, fmt.Errorf("%w: stop that process first", err)
 	}
 	return r, durable.Explain(err, string(p))
 }
@@ -312,7 +312,7 @@ func (c *checker) raft(dir string, position eventlog.Position, stored uint64) er
 	}
 	if in.Incarnation != nil {
 		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. `+
-			`To get a new incarnation, follow "Replace the damaged node" in docs/cluster.md while the others have a majority`, in.Incarnation)
+			`To get a new incarnation, follow "Replace the damaged node" in docs/cluster-recovery.md while the others have a majority`, in.Incarnation)
 	}
 	if in.Forced {
 		c.Note("%s", forcedNote(in))

@@ -26,7 +26,7 @@ changes anything.
 
 The API is down for about a minute, and pods keep running. If a step fails, the cluster
 returns to its previous datastore. If migrate is killed or the machine reboots, the API may
-stay down until you run migrate again. For other setups, see docs/migration.md.`
+stay down until you run migrate again. For other setups, see docs/migration-by-hand.md.`
 
 const examples = `  # Check the cluster and print the plan, then migrate
   keelson migrate --dry-run
@@ -176,13 +176,13 @@ func explain(p *switchover.Plan, err error) error {
 		return advice.Hint(err, " Run this command on all control plane nodes at the same time, with the same version of keelson.")
 	case errors.Is(err, switchover.ErrByHand):
 		return advice.Hint(err, " If the API has accepted no writes that way, undo the change, and run this command again. "+
-			"Otherwise follow docs/migration.md#other-setups")
+			"Otherwise follow docs/migration-by-hand.md")
 	case errors.Is(err, switchover.ErrExpired):
 		return advice.Hint(err, " Renew etcd's certificates as follows, and run this command again:\n  %s", switchover.RenewCommand)
 	case errors.Is(err, switchover.ErrSeveral):
-		return advice.Hint(err, " For several control planes, follow docs/migration.md#other-setups")
+		return advice.Hint(err, " For several control planes, follow docs/migration-by-hand.md")
 	case errors.Is(err, switchover.ErrLayout):
-		return advice.Hint(err, " To move the data by hand, follow docs/migration.md#other-setups")
+		return advice.Hint(err, " To move the data by hand, follow docs/migration-by-hand.md")
 	case errors.Is(err, switchover.ErrOccupied):
 		return advice.Hint(err, " If nothing uses that data, run systemctl stop keelson and keelson reset, and then this command again.")
 	case errors.Is(err, switchover.ErrBackups):

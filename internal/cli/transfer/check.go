@@ -26,8 +26,8 @@ Raft log of a cluster node. Each finding is one line, which also says what to do
 changes nothing.
 
 Select the data as for the server: with --data-dir, --datastore, --config-file, or the
-server's variables. No server may use a data directory during the check: stop the
-server, or check a copy of all files. Servers that share a database can keep running;
+server's variables. No server may use a data directory during the check, so stop the
+server first. Servers that share a database can keep running;
 check reads a consistent view of their data.
 
 With --objects, check looks only for Kubernetes objects that cannot be decoded. A single

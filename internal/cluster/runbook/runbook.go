@@ -44,7 +44,7 @@ const (
 	LostDatabase Hint = ": put the database back. If it is lost, " + unlessLast + "restore a backup"
 	LostRaft     Hint = ": put the directory raft back. If that is lost, " + unlessLast + "rescue its database"
 	LostOnlyRaft Hint = ": put the directory raft back. If that is lost, keep this data directory, " +
-		`and follow "Rescue the only node" in docs/cluster.md`
+		`and follow "Rescue the only node" in docs/cluster-recovery.md`
 	TruncatedWAL    Hint = ". If this node does not catch up, see " + damagedNode
 	DamagedSnapshot Hint = ": see " + damagedNode
 )

@@ -145,7 +145,7 @@ func (s situation) job() (Job, error) {
 			"To keep this machine's data instead, stop keelson on those nodes%s", labels(s.members(s.isUp)), rejoinHint, s.writes())
 	case wasRemoved && s.isNode():
 		return "", ErrOwnData.Errorf("%s was removed from the cluster, which continues on %s. If that was a recovery, "+
-			"this machine's data may have writes that the cluster lacks. %s. To keep it instead, see docs/join.md#undo-a-recovery%s",
+			"this machine's data may have writes that the cluster lacks. %s. To keep it instead, see docs/cluster-recovery.md#undo-a-recovery%s",
 			label(s.Own), labels(s.members(s.isUp)), rejoinHint, s.writes())
 	case s.isLed() && !s.isNode():
 		return JobAdd, nil

@@ -206,7 +206,7 @@ func describe(f check.Finding) string { return fmt.Sprintf("%s: %s: %s", f.Kind,
 func (r *repair) refuseNode() error {
 	alone := filepath.Join(r.Dir, "alone")
 	return fmt.Errorf(`%s belongs to a cluster node, whose database must match its Raft log; nothing was changed.
-While a majority of the cluster is healthy, replace this node (docs/cluster.md#replace-a-lost-node).
+While a majority of the cluster is healthy, replace this node (docs/cluster-recovery.md#a-damaged-node).
 If the majority is lost, continue from an undamaged node (docs/cluster-recovery.md#when-the-majority-is-lost-for-good). Before you let clients in, compare its revision with this node's.
 For that, or if no node is undamaged, stop this node and repair a copy of its database. This node has the revision after "kept:". If the repair fails and no node is undamaged, restore a backup (docs/restore.md):
     mkdir -m 700 %[2]s && cp -a %[1]s/%[3]s* %[2]s && %[4]s

@@ -89,7 +89,7 @@ func (p *Report) text(limit int) string {
 			line("backups: those with a revision after %d may be the only copy of lost writes; move them elsewhere before you start keelson, or they expire like any other", p.Kept)
 		}
 		line("continuous backup: if you have one, it may have the lost writes; check it with keelson snapshot status, "+
-			"and if it reaches revision %d, restore it instead of starting the repaired data (docs/continuous-backup.md#restore)", p.Kept)
+			"and if it reaches revision %d, restore it instead of starting the repaired data (docs/restore.md)", p.Kept)
 		if !p.Result.AuthEnabled { // a lost write may have turned it on
 			line("warning: %s", AuthOff)
 		} else {
