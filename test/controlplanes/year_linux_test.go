@@ -12,7 +12,7 @@ import (
 
 const keelsonctl = "etcdctl --endpoints=unix:///run/keelson/keelson.sock "
 
-// year plays the changes of a cluster's machines, with the commands of docs/join.md.
+// year plays the changes of a cluster's machines, with the commands of docs/join.md and docs/cluster-recovery.md.
 type year struct {
 	*load
 	machines                                       int
@@ -20,20 +20,18 @@ type year struct {
 }
 
 func newYear(l *load) *year {
-	t, page := l.t, docspage.Open(l.t, "docs/join.md")
-	page.Leave(t, "TestClusterPage runs it", "Remove a node", "keelson member")
-	page.Take(t, "Changing the control plane's machines", "keelson join")
-	page.Take(t, "", status)
-	page.Leave(t, "TestGuide runs it", "Grow from one node", "keelson join --new", "keelson --print-config")
-	page.Leave(t, "TestGuide runs it with another address", "Undo a recovery", "keelson join --rejoin")
+	const add, renumber, repair = "Add or replace a node", "New addresses", "Repair the wiring"
+	const replace, revive = "Replace a lost node", "When the majority is lost for good"
+	// The other commands of these pages run in test/docs.
+	command := func(page, section, prefix string) string { return docspage.Command(l.t, "docs/"+page, section, prefix) }
 	return &year{
 		load: l, machines: len(l.nodes),
-		add:      page.Take(t, "Add or replace a node", "keelson join"),
-		replace:  page.Take(t, "Add or replace a node", "keelson join 10.0.0.1 --replace"),
-		renumber: page.Take(t, "New addresses", "keelson join"),
-		revive:   page.Take(t, "Recover", "keelson join --recover"),
-		rejoin:   page.Take(t, "Recover", "keelson join --rejoin"),
-		repair:   page.Take(t, "Repair the wiring", "keelson join"),
+		add:      command("join.md", add, "keelson join"),
+		replace:  command("cluster-recovery.md", replace, "keelson join"),
+		renumber: command("join.md", renumber, "keelson join"),
+		revive:   command("cluster-recovery.md", revive, "keelson join --recover"),
+		rejoin:   command("cluster-recovery.md", revive, "keelson join --rejoin"),
+		repair:   command("join.md", repair, "keelson join"),
 	}
 }
 
@@ -278,10 +276,8 @@ func (y *year) loseAll() {
 func TestGuide(t *testing.T) {
 	tier.Scheduled(t, "controlplanes")
 	onMachines(t, []string{"new", "by-hand"}, func(t *testing.T, r *rig) {
-		const section, config = "Start keelson", " /etc/keelson/keelson.yaml"
-		page := docspage.Open(t, "docs/start/ha.md", section)
-		page.File(t, section) // TestStartHA copies the token in that way
-		found := page.Take(t, section, "keelson join")
+		const config = " /etc/keelson/keelson.yaml"
+		found := docspage.Command(t, "docs/start/ha.md", "Start keelson", "keelson join")
 		first, second, last := r.nodes[0], r.nodes[1], r.nodes[2]
 		first.run("systemctl start keelson; " + keelsonctl + "put kept yes")
 		first.refuses(found, "keelson token > /etc/keelson/token")

@@ -14,19 +14,15 @@ const (
 	clientsProgram = "In a program of your own"
 )
 
-// TestClientsPage runs the commands of docs/clients.md: etcdctl and curl on a keelson
-// that was started without flags, and a program in Go.
+// TestClientsPage runs the commands of docs/clients.md: etcdctl, curl, and a program in Go.
 func TestClientsPage(t *testing.T) {
 	t.Parallel()
 	p := docspage.Open(t, "docs/clients.md")
 	address := docspage.Addresses(t, 1)[0]
 	m := docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", address)
-	m.Mkdir("/run/keelson")
-	// The page starts keelson without flags, but another program may use the default port
-	// here.
-	m.Setenv("KEELSON_LISTEN_CLIENT_URLS", "http://"+address+":2379,unix://"+m.Path("/run/keelson/keelson.sock"))
-	m.Setenv("ETCDCTL_ENDPOINTS", "http://"+address+":2379")
-	m.Serve(p.Take(t, clientsEtcdctl, "keelson &"))
+	installSettings(t, m)
+	m.Serve("keelson --config-file=/etc/keelson/keelson.yaml")
+	m.Export(p.Take(t, clientsEtcdctl, "export"))
 	m.Run(p.Take(t, clientsEtcdctl, "etcdctl put"))
 	if out := m.Run(p.Take(t, clientsEtcdctl, "etcdctl get")); !strings.Contains(out, "greeting\n") {
 		t.Errorf("the keys are %q", out)
@@ -35,14 +31,13 @@ func TestClientsPage(t *testing.T) {
 	if out := m.Run(p.Take(t, clientsEtcdctl, "etcdctl endpoint status")); !strings.Contains(out, "3.7.5") {
 		t.Errorf("the status is %s", out)
 	}
-	m.Run("unset ETCDCTL_ENDPOINTS\n" + strings.Replace(p.Take(t, clientsEtcdctl, "etcdctl --endpoints=unix"), "…", "get greeting", 1))
-	if out := m.Run(p.Take(t, clientsHTTP, "curl http://127.0.0.1:2379/health")); !strings.Contains(out, `"health":"true"`) {
+	if out := m.Run(p.Take(t, clientsHTTP, "curl http://127.0.0.1:2381/health")); !strings.Contains(out, `"health":"true"`) {
 		t.Errorf("the health is %s", out)
 	}
 	if out := m.Run(p.Take(t, clientsHTTP, "curl --unix-socket")); !strings.Contains(out, "\netcd_server_has_leader 1\n") {
 		t.Errorf("the metrics are %s", out)
 	}
-	if out := m.Run(p.Take(t, clientsHTTP, "curl -X POST")); !strings.Contains(out, `"value":"aGVsbG8="`) {
+	if out := m.Run(p.Take(t, clientsHTTP, "curl --unix-socket")); !strings.Contains(out, `"value":"aGVsbG8="`) {
 		t.Errorf("the gateway answers %s", out)
 	}
 	compileExample(t, p)

@@ -3,7 +3,6 @@ package docs
 import (
 	"errors"
 	"os/exec"
-	"regexp"
 	"strings"
 	"time"
 
@@ -13,7 +12,7 @@ import (
 )
 
 // joinWithToken starts a cluster, replaces a disk, and then replaces a machine.
-func (ms *machines) joinWithToken() {
+func (ms *machines) joinWithToken(recovery *docspage.Page) {
 	t, page, a, b, c, d := ms.t, ms.page, ms.all["a"], ms.all["b"], ms.all["c"], ms.all["d"]
 	a.Run(page.Take(t, clusterToken, "keelson token"))
 	start, starts := page.Take(t, clusterToken, "keelson --listen-peer-urls"), map[*machine]string{}
@@ -47,7 +46,7 @@ func (ms *machines) joinWithToken() {
 	b.has("first")
 
 	c.server.Kill()
-	a.Run(strings.Replace(page.Take(t, clusterReplace, "keelson member remove"), "<name>", "c", 1))
+	a.Run(strings.Replace(recovery.Take(t, clusterDamaged, "keelson member remove"), "<name>", "c", 1))
 	d.Serve(starts[d])
 	d.members("a", "b", "d")
 	d.has("first")
@@ -85,9 +84,9 @@ func (m *machine) systemctl(command, service string) {
 		m.serve(service)
 	case "systemctl stop keelson":
 		testaid.Must(m.t, m.server.Stop())
-	case "systemctl start keelson", "systemctl enable --now keelson":
+	case "systemctl start keelson":
 		m.serve(service)
-	case "systemctl start --no-block keelson", "systemctl enable --now --no-block keelson":
+	case "systemctl start --no-block keelson":
 		m.launch(service)
 	default:
 		m.t.Fatalf("what is %q?", command)
@@ -118,18 +117,14 @@ func (ms *machines) replaces(start, add, promote string) {
 	}
 }
 
-// figures matches numbers and ids.
-var figures = regexp.MustCompile(`\b[0-9a-f]*\d[0-9a-f]*\b`)
-
 // loses loses a majority, and goes on with a.
 func (ms *machines) loses(page *docspage.Page, start string) {
 	t, a := ms.t, ms.all["a"]
 	for _, name := range []string{"b", "d", "a"} {
 		ms.all[name].server.Kill()
 	}
-	out := a.Run(page.Take(t, clusterMajority, "keelson check"))
-	said := figures.ReplaceAllString(strings.TrimSuffix(page.Take(t, clusterMajority, "note: node"), "…"), "N")
-	if !strings.Contains(figures.ReplaceAllString(out, "N"), said) {
+	check := page.Steps(t, clusterMajority)()
+	if out := a.Run(check.Text); !check.Shows(out) {
 		t.Errorf("keelson check does not say what the page shows: %s", out)
 	}
 	force := page.Take(t, clusterMajority, "keelson --name=a")

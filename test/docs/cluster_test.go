@@ -15,7 +15,6 @@ const (
 	clusterSame     = "Identical settings"
 	clusterStart    = "With etcd's flags"
 	clusterGrow     = "Add a node by hand"
-	clusterReplace  = "Replace a lost node"
 	clusterDamaged  = "Replace the damaged node"
 	clusterRescue   = "Rescue the only node"
 	clusterMajority = "Force a survivor"
@@ -24,23 +23,23 @@ const (
 	clusterHung     = "A node whose disk hangs"
 )
 
-// TestClusterPage runs every command of docs/cluster.md and docs/cluster-recovery.md.
+// TestClusterPage runs every command of docs/cluster.md, and those of docs/cluster-recovery.md for clusters without the package.
 func TestClusterPage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	page, recovery := docspage.Open(t, "docs/cluster.md"), docspage.Open(t, "docs/cluster-recovery.md")
+	page := docspage.Open(t, "docs/cluster.md")
+	recovery := docspage.Open(t, "docs/cluster-recovery.md", clusterCompare, clusterRescue, clusterDamaged, clusterMajority)
 	start := page.Take(t, clusterStart, "keelson --name=a")
 	apiserver := page.Take(t, clusterStart, "kube-apiserver")
 	exports := []string{page.Take(t, clusterStart, "export ETCDCTL_ENDPOINTS"), page.Take(t, clusterStart, "export ETCDCTL_CACERT")}
 	add := page.Take(t, clusterGrow, "keelson --name=b")
 	promote := page.Take(t, clusterGrow, "etcdctl member promote")
-	recovery.Leave(t, "TestGuide of test/controlplanes runs it", "A damaged node", "keelson join")
 	page.Leave(t, "TestStatefulSet of test/cluster runs it, with DNS and an address for each node", clusterSame, "keelson")
 	page.Leave(t, "TestHungNodeHoldsNoClient of test/cluster runs it", clusterHung, "etcdctl endpoint health")
 
 	t.Run("token", func(t *testing.T) {
 		t.Parallel()
-		newMachines(t, page, "a", "b", "c", "d").joinWithToken()
+		newMachines(t, page, "a", "b", "c", "d").joinWithToken(recovery)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
@@ -59,7 +58,7 @@ func TestClusterPage(t *testing.T) {
 		metricsAre(t, a.Run("curl --silent --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/metrics"), true)
 		ms.restarts(start)
 		ms.replaces(start, add, promote)
-		ms.loses(page, start)
+		ms.loses(recovery, start)
 	})
 	t.Run("grow", func(t *testing.T) {
 		t.Parallel()
@@ -69,13 +68,13 @@ func TestClusterPage(t *testing.T) {
 	})
 	t.Run("damaged", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, page, "a", "b", "c")
+		ms := newMachines(t, recovery, "a", "b", "c")
 		ms.export(exports)
 		ms.replacesDamaged(start, add, promote)
 	})
 	t.Run("rescue", func(t *testing.T) {
 		t.Parallel()
-		ms := newMachines(t, page, "a")
+		ms := newMachines(t, recovery, "a")
 		ms.export([]string{"export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379", exports[1]})
 		ms.rescues(start)
 	})

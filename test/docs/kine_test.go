@@ -1,10 +1,15 @@
 package docs
 
 import (
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/johannesboyne/gofakes3"
+	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -59,4 +64,16 @@ func TestKinePage(t *testing.T) {
 	if got := m.Run(etcdctl + "get greeting --print-value-only"); got != "hello\n" {
 		t.Errorf("kine has %q", got)
 	}
+}
+
+// startS3 serves the bucket "backups", and returns its endpoint.
+func startS3(t *testing.T, address string) string {
+	backend := s3mem.New()
+	testaid.Must(t, backend.CreateBucket("backups"))
+	l, err := net.Listen("tcp", address+":0")
+	testaid.Must(t, err)
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: gofakes3.New(backend).Server()}}
+	s.Start()
+	t.Cleanup(s.Close)
+	return s.URL
 }

@@ -41,12 +41,14 @@ func TestPostgresPage(t *testing.T) {
 	prepare(t, page, db)
 	page.Leave(t, "it asks Amazon", postgresRenewal, "aws rds")
 
-	m.Export(page.Take(t, postgresTop, "export KEELSON_DATASTORE="))
+	settings := page.File(t, postgresTop)
+	_, url, _ := strings.Cut(strings.TrimSpace(settings), "datastore: ")
+	m.Export("export KEELSON_DATASTORE='" + url + "'")
 	m.Setenv("KEELSON_LISTEN_CLIENT_URLS", "unix://"+m.Path("/run/a.sock")) // another program may use the default port here
 	m.Setenv("ETCDCTL_ENDPOINTS", "unix://"+m.Path("/run/a.sock"))
-	one := page.Take(t, postgresTop, "keelson --name=a")
+	const one = "keelson --name=a"
 	a := m.Serve(one)
-	b := m.Serve(strings.Replace(one, "=a", "=b", 1) + " --listen-client-urls=unix:///run/b.sock --snapshot-schedule=@daily --snapshot-dir=/backup --history-retention=24h --continuous-backup=/backup/log")
+	b := m.Serve("keelson --name=b --listen-client-urls=unix:///run/b.sock --snapshot-schedule=@daily --snapshot-dir=/backup --history-retention=24h --continuous-backup=/backup/log")
 	metricsAre(t, m.Run("curl --silent --unix-socket /run/b.sock http://localhost/metrics"), false)
 	m.Run("etcdctl put before 1")
 	m.Run(page.Take(t, postgresRights, "etcdctl defrag"))
@@ -62,8 +64,8 @@ func TestPostgresPage(t *testing.T) {
 	if members := m.Run(page.Take(t, postgresMany, "etcdctl member list")); strings.Count(members, "\n") != 1 || !strings.Contains(members, ", a, ") {
 		t.Errorf("the members are %s", members)
 	}
-	c := m.Serve(strings.NewReplacer("--name=a", "--name=c", "--listen-client-urls=https://10.0.0.5:2379", "--listen-client-urls=unix:///run/c.sock", " …", "").
-		Replace(page.Take(t, postgresMany, "keelson --name=a")))
+	testaid.Must(t, os.WriteFile(m.Path("c.yaml"), []byte(m.Here(settings+page.File(t, postgresMany))), 0o600))
+	c := m.Serve("keelson --config-file=c.yaml --name=c --listen-client-urls=unix:///run/c.sock")
 	if members := m.Run("ETCDCTL_ENDPOINTS=unix:///run/c.sock etcdctl member list"); !strings.Contains(members, m.Here("https://10.0.0.5:2379,https://10.0.0.6:2379")) {
 		t.Errorf("the members are %s", members)
 	}
@@ -224,4 +226,17 @@ func prepare(t *testing.T, page *docspage.Page, db *harness.Postgres, more ...st
 	rows, err := db.Query(sql + strings.Join(more, "\n"))
 	testaid.Must(t, err)
 	return rows
+}
+
+// restored checks that exactly the data of the backup is there, at a revision that no
+// client has seen.
+func restored(t *testing.T, m *docspage.Machine, etcdctl string) {
+	t.Helper()
+	if keys := m.Run(etcdctl + "get --prefix '' --keys-only"); strings.TrimSpace(keys) != "saved" {
+		t.Errorf("the keys are %q", keys)
+	}
+	if out, err := m.Try(etcdctl + "get saved --rev=1000000000"); err == nil || !strings.Contains(out, "compacted") {
+		t.Errorf("a revision that clients may have seen: %v, %s", err, out)
+	}
+	m.Run(etcdctl + "put saved again")
 }

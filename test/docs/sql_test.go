@@ -52,6 +52,8 @@ func TestSQLPage(t *testing.T) {
 		t.Errorf("the deleted value is in %s", out)
 	}
 	shows([]string{m.Run(page.Take(t, sqlSQLite, "sqlite3"))}, nil)
+	m.Run("umask 022\n" + page.Take(t, sqlSQLite, "(umask"))
+	m.Run(`test $(stat -c %a copy.db) = 600 && keelson import --from=copy.db --to=copy && keelson verify copy unix:///run/keelson/keelson.sock`)
 	testaid.Must(t, server.Stop())
 
 	pg := harness.StartPostgres(t)

@@ -73,8 +73,7 @@ func installSettings(t *testing.T, m *docspage.Machine) {
 	m.Mkdir("/run/keelson", "/var/lib", "/etc/keelson")
 	var here strings.Builder
 	for line := range strings.Lines(docspage.Read(t, "packaging/keelson.yaml")) {
-		comment := strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "#lazy-sync:") // the edge guide edits that one
-		if !comment && !strings.HasPrefix(line, "unix-socket-group:") {                    // the group does not exist here
+		if !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "unix-socket-group:") { // the group does not exist here
 			here.WriteString(m.Here(line))
 		}
 	}

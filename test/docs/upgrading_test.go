@@ -2,6 +2,7 @@ package docs
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -82,4 +83,11 @@ func rollBackTo(t *testing.T, earlier string) {
 	m.Run(page.Take(t, "Upgrade", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
 	wantValues("2\nbefore\nafter\n")
 	testaid.Must(t, m.server.Stop())
+}
+
+// standIn replaces a program by a script.
+func (m *machine) standIn(program, script string) {
+	// A child writes it: a file that this process has open during a fork cannot be executed.
+	testaid.Must(m.t, os.WriteFile(m.Path("script"), []byte("#!/usr/bin/env bash\n"+script+"\n"), 0o600))
+	m.Run("install script bin/" + program)
 }

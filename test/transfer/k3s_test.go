@@ -48,7 +48,7 @@ func TestK3s(t *testing.T) {
 			k := newK3s(t, old)
 			k.systemctl("start keelson")
 			k.systemctl("start k3s")
-			k.shell(undo, false, old, "docs/migration.md")
+			k.shell(undo, false, old, "docs/migration-by-hand.md")
 			k.shell(dryRun, true, old, "Nothing was changed")
 			k.shell(migrate, false, old, "--yes")
 			k.shell("flock /etc/keelson "+migrate, false, old, "another keelson migrate")

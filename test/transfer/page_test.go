@@ -16,7 +16,7 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-// world is the machine of a section of docs/migration.md: a directory stands for the root
+// world is the machine of a section of docs/migration-by-hand.md: a directory stands for the root
 // of its file system, and the addresses are different.
 type world struct {
 	t       *testing.T
@@ -87,21 +87,18 @@ var sections = map[string]func(*world){
 	},
 }
 
-// elsewhere names the tests of the other sections.
-var elsewhere = map[string]string{"One control plane node": "TestK3s", "Several control plane nodes": "test/controlplanes TestMove"}
-
-// TestMigrationPage runs every command of docs/migration.md, section by section.
+// TestMigrationPage runs every command of docs/migration-by-hand.md, section by section.
 func TestMigrationPage(t *testing.T) {
 	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "migration-by-hand.md"))
 	testaid.Must(t, err)
 	seen := 0
 	for _, section := range strings.Split("\n"+string(page), "\n## ")[1:] {
 		title, text, _ := strings.Cut(section, "\n")
 		commands := commandsOf(text)
-		if len(commands) == 0 || elsewhere[title] != "" {
+		if len(commands) == 0 {
 			continue
 		}
 		prepare := sections[title]
@@ -139,7 +136,7 @@ func TestMigrationStopsAtRefusal(t *testing.T) {
 	tier.Full(t)
 	root, err := harness.Root()
 	testaid.Must(t, err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "migration.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "migration-by-hand.md"))
 	testaid.Must(t, err)
 	writes := regexp.MustCompile(`keelson (snapshot save|export .*--to=/|import .*--to=/)`)
 	continues := regexp.MustCompile(`snapshot restore|systemctl (start|enable)|\bmv `)

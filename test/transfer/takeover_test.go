@@ -39,7 +39,7 @@ func TestInEtcdsPlace(t *testing.T) {
 		t.Errorf("after etcd has stopped: %s, want %s", got, want)
 	}
 
-	// The way back of docs/migration.md: etcd has its old data, and keelson's later write is kept.
+	// The way back of docs/migration-by-hand.md: etcd has its old data, and keelson's later write is kept.
 	_, err = connect(t, etcd.Endpoint).Put(t.Context(), "/later", "kept")
 	testaid.Must(t, err)
 	testaid.Must(t, server.Stop())

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -60,11 +61,11 @@ func (s *Site) Host(name, address string) *Host {
 // install does what the package does. test/packages checks the package itself.
 func (h *Host) install() {
 	for to, from := range map[string]string{
-		"/etc/keelson/keelson.yaml":                         "keelson.yaml",
-		"/usr/lib/systemd/system/keelson.service":           "systemd/keelson.service",
-		"/usr/lib/systemd/system/keelson-ready@.target":     "systemd/keelson-ready@.target",
-		"/usr/share/doc/keelson/monitoring/alerts.yaml":     "monitoring/alerts.yaml",
-		"/usr/share/doc/keelson/monitoring/prometheus.yaml": "monitoring/prometheus.yaml",
+		"/etc/keelson/keelson.yaml":                        "keelson.yaml",
+		"/usr/lib/systemd/system/keelson.service":          "systemd/keelson.service",
+		"/usr/lib/systemd/system/keelson-ready@.target":    "systemd/keelson-ready@.target",
+		"/usr/share/doc/keelson/monitoring/alerts.yaml":    "monitoring/alerts.yaml",
+		"/usr/share/doc/keelson/monitoring/dashboard.json": "monitoring/dashboard.json",
 	} {
 		h.Write(to, Read(h.t, "packaging/"+from))
 	}
@@ -108,7 +109,7 @@ func (h *Host) PowerOn() {
 	defer func() { _ = cgroup.Close() }()
 	h.boot = exec.Command("unshare", args...)
 	h.boot.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(cgroup.Fd()), Pdeathsig: syscall.SIGKILL}
-	h.boot.Stderr = h.t.Output()
+	h.boot.Stderr = h.t.Output() // at a power cut, unshare also complains that it cannot pass on SIGKILL
 	h.inside(h.boot.Start)
 	harness.Eventually(h.t, "systemd starts on "+h.Name, func() bool {
 		children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", h.boot.Process.Pid))
@@ -153,14 +154,12 @@ func (h *Host) PowerOff() {
 	if h.link != "" {
 		h.ip("link", "delete", h.link)
 	}
-	_ = boot.Process.Kill()
+	// systemd exits after all other processes of its namespace, and unshare after systemd.
+	if pid, err := strconv.Atoi(h.init); err == nil {
+		_ = syscall.Kill(pid, syscall.SIGKILL)
+	}
 	_ = boot.Wait()
 	var groups []string
-	harness.Eventually(h.t, "the processes of "+h.Name+" have exited", func() bool {
-		events, err := os.ReadFile(filepath.Join(h.cgroup, "cgroup.events"))
-		check(h.t, err)
-		return strings.Contains(string(events), "populated 0")
-	})
 	check(h.t, filepath.WalkDir(h.cgroup, func(path string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() {
 			groups = append(groups, path)

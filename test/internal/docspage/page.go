@@ -66,6 +66,13 @@ func Open(t testing.TB, name string, sections ...string) *Page {
 	return p
 }
 
+// Command returns one command of a page whose other commands another test runs.
+func Command(t testing.TB, name, section, prefix string) string {
+	t.Helper()
+	_, all := parse(Read(t, name))
+	return (&Page{name: name, left: all}).Take(t, section, prefix)
+}
+
 // Commands returns the commands of a text: first those in its blocks, then the others.
 func Commands(text string) (blocks, inline []string) {
 	_, all := parse(text)

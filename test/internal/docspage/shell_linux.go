@@ -101,8 +101,8 @@ func (h *Host) Await(b Block) {
 	})
 }
 
-// Type runs commands in the operator's terminal, and confirms what they ask. That shell keeps its variables and its
-// working directory.
+// Type runs commands in the operator's terminal, and confirms what they ask. That shell keeps its exported variables
+// and its working directory.
 func (h *Host) Type(commands string) (string, error) {
 	h.t.Helper()
 	const state = "/run/operator.state"
@@ -116,8 +116,11 @@ func (h *Host) Type(commands string) (string, error) {
 	screen := &terminal{keyboard: keyboard}
 	cmd.Stdout, cmd.Stderr = screen, screen
 	err = cmd.Run()
-	return strings.ReplaceAll(string(screen.text), "\r", ""), err
+	return overwritten.ReplaceAllString(strings.ReplaceAll(string(screen.text), "\r\n", "\n"), ""), err
 }
+
+// overwritten matches text that a terminal shows only briefly, such as a progress bar.
+var overwritten = regexp.MustCompile(`(?m)^.*\r`)
 
 // terminal answers each question with yes.
 type terminal struct {

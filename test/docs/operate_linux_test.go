@@ -1,0 +1,147 @@
+package docs
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/internal/docspage"
+)
+
+// TestDiskPage shrinks the data below a real kube-apiserver, and moves it to another disk.
+func TestDiskPage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	page := docspage.Open(t, "docs/disk.md")
+	page.Leave(t, "TestStatusPage runs it", "Shrink the database", "keelson status")
+	h := withBackup(docspage.NewSite(t).Host("cp1", "10.0.0.1"))
+	h.Run("systemctl enable --now keelson")
+	h.StartKubernetes()
+	h.Run(`kubectl create namespace reports; head -c 900000 /dev/urandom >report
+		for i in $(seq 12); do kubectl -n reports create configmap report-$i --from-file=report; done`)
+	h.Do(page.Steps(t, "See what takes the space")())
+
+	next := page.Steps(t, "Shrink the database")
+	h.Do(next())
+	h.Run("kubectl -n reports delete configmaps --all")
+	h.Run(etcdctlOnSocket + "compact --physical $(" + etcdctlOnSocket + `get a -w fields | awk '/"Revision"/ {print $3}')`)
+	h.Do(next())
+	h.Run("test $(stat -c %s /var/lib/keelson/keelson.db) -lt 2000000")
+	h.Run(page.Take(t, "Shrink the database", "etcdctl defrag") + " --endpoints=unix:///run/keelson/keelson.sock")
+
+	h.Run("mkdir /mnt/data; mount -t tmpfs disk /mnt/data")
+	next = page.Steps(t, "Move the data to another disk")
+	for range 3 {
+		h.Do(next())
+	}
+	h.Await(next())
+	h.Until("kubectl create namespace moved")
+	awaitBackup(h, "moved")
+	h.Run("test ! -e /var/lib/keelson/keelson.db")
+}
+
+// TestChangeDatastorePage moves a cluster into PostgreSQL, and from there to a single server. The backup must continue.
+func TestChangeDatastorePage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	page := docspage.Open(t, "docs/change-datastore.md")
+	nodes := newCluster(t)
+	cp1 := nodes[0]
+	createDatabase(t, docspage.Open(t, "docs/start/postgres.md", "Create the database"), cp1)
+	cp1.Run("scp -p /etc/keelson/db-* cp3:/etc/keelson/")
+
+	next := page.Steps(t, "To a shared database")
+	copyData := next()
+	cp1.Do(copyData)
+	onAll(nodes, next())
+	onAll(nodes, page.Steps(t, "Remove a cluster's settings")())
+	setURL, _, _ := strings.Cut(copyData.Text, "keelson import")
+	onAll(nodes, docspage.Block{Text: setURL})
+	onAll(nodes, next())
+	createNamespace(nodes[1], "shared")
+	cp1.Await(next())
+	awaitBackup(cp1, "shared")
+
+	last := nodes[2]
+	next = page.Steps(t, "To a single server")
+	last.Do(next())
+	onAll(nodes[:2], docspage.Block{Text: page.Take(t, "To a single server", "systemctl disable")})
+	last.Do(next())
+	last.Do(next())
+	createNamespace(last, "single")
+	last.Await(next())
+	awaitBackup(last, "single")
+	hasNamespaces(nodes[2:], "default", "grown", "shared")
+}
+
+// TestClusterBecomesSingleServer takes the other way of docs/change-datastore.md.
+func TestClusterBecomesSingleServer(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	const single, settings = "To a single server", "Remove a cluster's settings"
+	page := docspage.Open(t, "docs/change-datastore.md", single, settings)
+	nodes := newCluster(t)
+	last, next := nodes[2], page.Steps(t, single)
+	last.Do(next())
+	onAll(nodes[:2], docspage.Block{Text: page.Take(t, single, "systemctl disable")})
+	last.Do(next())
+	last.Do(page.Steps(t, settings)())
+	last.Do(next())
+	createNamespace(last, "single")
+	last.Await(next())
+	awaitBackup(last, "single")
+	hasNamespaces(nodes[2:], "default", "grown")
+}
+
+// TestRequirementsPage runs the test of the disk.
+func TestRequirementsPage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	page := docspage.Open(t, "docs/requirements.md")
+	h := docspage.NewSite(t).Host("cp1", "10.0.0.1")
+	h.Do(page.Steps(t, "Test the disk")())
+	h.Run("! ls /var/lib/sync-test*")
+}
+
+// TestBugReportPage collects a report, which must have no secret.
+func TestBugReportPage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	page := docspage.Open(t, "docs/reporting-a-bug.md")
+	h := newServer(docspage.NewSite(t))
+	h.Run("sed -i s/=secret/=hush-hush/ /etc/keelson/s3.env; systemctl restart keelson; " + etcdctlOnSocket + "put key hush-hush")
+	h.Do(page.Steps(t, "If the server hangs")())
+	h.Until("journalctl -u keelson | grep goroutine && " + etcdctlOnSocket + "get key | grep hush")
+	h.Do(page.Steps(t, "Collect the facts")())
+	h.Run("cd keelson-report; grep goroutine log.txt; test $(find . -type f -size +0 | wc -l) = 5; ! grep -r hush-hush .")
+}
+
+// TestPrometheusOperatorPage creates the page's objects on a real kube-apiserver, whose definitions accept any content.
+func TestPrometheusOperatorPage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	page := docspage.Open(t, "docs/prometheus-operator.md")
+	h := docspage.NewSite(t).Host("cp1", "10.0.0.1")
+	h.Run("systemctl enable --now keelson")
+	next := page.Steps(t, "Open the metrics port")
+	h.Do(next())
+	h.Do(next())
+
+	h.StartKubernetes()
+	h.Run(`kubectl create namespace monitoring
+		define() {
+			echo "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ${1,,}s.monitoring.coreos.com,
+				annotations: {api-approved.kubernetes.io: unapproved}}, spec: {group: monitoring.coreos.com, scope: Namespaced,
+				names: {kind: $1, plural: ${1,,}s}, versions: [{name: $2, served: true, storage: true,
+				schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}" | tr -d '\n\t' | sed '1i---' | kubectl create -f -
+		}
+		define ScrapeConfig v1alpha1
+		define PrometheusRule v1`)
+	h.Until("kubectl get scrapeconfigs,prometheusrules")
+	next = page.Steps(t, "Create the objects")
+	h.Write("/root/keelson-scrape.yaml", next().Text)
+	h.Do(next())
+	h.Do(next())
+	h.Run(`kubectl -n monitoring get prometheusrule keelson -o jsonpath={.spec} >rules.json
+		promtool check rules rules.json | grep "$(grep -c -e '- alert:' /usr/share/doc/keelson/monitoring/alerts.yaml) rules found"`)
+}
