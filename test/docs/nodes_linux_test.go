@@ -24,9 +24,10 @@ func TestJoinPage(t *testing.T) {
 	cp4 := newNode(cp1, 4)
 	cp4.Do(page.Steps(t, "Add or replace a node")())
 	hasNamespaces(append(nodes, cp4), "default")
-	cp4.PowerOff()
 	next = page.Steps(t, "Remove a node")
 	cp1.Do(next())
+	cp4.Until("systemctl show --property=ExecMainStatus keelson | grep =3")
+	cp4.PowerOff()
 	cp1.Await(next())
 
 	renumber := page.Steps(t, "New addresses")()

@@ -40,57 +40,46 @@ func TestDiskPage(t *testing.T) {
 	h.Run("test ! -e /var/lib/keelson/keelson.db")
 }
 
-// TestChangeDatastorePage moves a cluster into PostgreSQL, and from there to a single server. The backup must continue.
+// TestChangeDatastorePage moves a cluster into PostgreSQL and on to a single server, and another one straight to a single server.
+// That server's data is not in the default place. The backup must continue.
 func TestChangeDatastorePage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	page := docspage.Open(t, "docs/change-datastore.md")
-	nodes := newCluster(t)
-	cp1 := nodes[0]
-	createDatabase(t, docspage.Open(t, "docs/start/postgres.md", "Create the database"), cp1)
-	cp1.Run("scp -p /etc/keelson/db-* cp3:/etc/keelson/")
-
-	next := page.Steps(t, "To a shared database")
-	copyData := next()
-	cp1.Do(copyData)
-	onAll(nodes, next())
-	onAll(nodes, page.Steps(t, "Remove a cluster's settings")())
-	setURL, _, _ := strings.Cut(copyData.Text, "keelson import")
-	onAll(nodes, docspage.Block{Text: setURL})
-	onAll(nodes, next())
-	createNamespace(nodes[1], "shared")
-	cp1.Await(next())
-	awaitBackup(cp1, "shared")
-
-	last := nodes[2]
-	next = page.Steps(t, "To a single server")
-	last.Do(next())
-	onAll(nodes[:2], docspage.Block{Text: page.Take(t, "To a single server", "systemctl disable")})
-	last.Do(next())
-	last.Do(next())
-	createNamespace(last, "single")
-	last.Await(next())
-	awaitBackup(last, "single")
-	hasNamespaces(nodes[2:], "default", "grown", "shared")
-}
-
-// TestClusterBecomesSingleServer takes the other way of docs/change-datastore.md.
-func TestClusterBecomesSingleServer(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	const single, settings = "To a single server", "Remove a cluster's settings"
-	page := docspage.Open(t, "docs/change-datastore.md", single, settings)
-	nodes := newCluster(t)
-	last, next := nodes[2], page.Steps(t, single)
-	last.Do(next())
-	onAll(nodes[:2], docspage.Block{Text: page.Take(t, single, "systemctl disable")})
-	last.Do(next())
-	last.Do(page.Steps(t, settings)())
-	last.Do(next())
-	createNamespace(last, "single")
-	last.Await(next())
-	awaitBackup(last, "single")
-	hasNamespaces(nodes[2:], "default", "grown")
+	for _, route := range [][]string{{"postgres", "sqlite"}, {"sqlite"}} {
+		t.Run(strings.Join(route, "-"), func(t *testing.T) {
+			t.Parallel()
+			page, nodes := docspage.Open(t, "docs/change-datastore.md"), newCluster(t)
+			next, leaveCluster := page.Steps(t, "Move the data"), page.Steps(t, "Remove a cluster's settings")()
+			save, setAside, settings, restore, start, check := next(), next(), next(), next(), next(), next()
+			disable := docspage.Block{Text: page.Take(t, "Move the data", "systemctl disable")}
+			last := nodes[2]
+			last.Set("data-dir: /mnt/keelson\nelection-timeout: 2000")
+			last.Run("systemctl stop keelson; mv /var/lib/keelson /mnt; systemctl start keelson")
+			for i, to := range route {
+				last.Do(save)
+				onAll(nodes, setAside)
+				if i == 0 {
+					onAll(nodes, leaveCluster)
+				}
+				if to == "postgres" {
+					createDatabase(t, docspage.Open(t, "docs/start/postgres.md", "Create the database"), nodes[0])
+					nodes[0].Run("scp -p /etc/keelson/db-* cp3:/etc/keelson/")
+					onAll(nodes, settings)
+				} else {
+					last.Set("datastore:")
+					onAll(nodes[:2], disable)
+					nodes = nodes[2:]
+				}
+				last.Do(restore)
+				onAll(nodes, start)
+				last.Await(check.With("postgres", to))
+				createNamespace(nodes[0], to)
+				awaitBackup(last, to)
+				last.Run("rm /var/backups/move.db")
+			}
+			hasNamespaces(nodes, append(route, "default", "grown")...)
+		})
+	}
 }
 
 // TestRequirementsPage runs the test of the disk.

@@ -75,6 +75,10 @@ var sections = map[string]func(*world){
 		w.kine("/var/lib/rancher/k3s/server").Kill()
 		w.replace = append(w.replace, "postgres://keelson@db.example.com/keelson", harness.StartPostgres(w.t).URL("keelson"))
 	},
+	"Back to SQLite in k3s": func(w *world) {
+		w.kine(k3sServer).Kill()
+		w.run("keelson import --from=/var/lib/rancher/k3s --to=/var/lib/keelson && rm -r /var/lib/rancher/k3s")
+	},
 	"Back to etcd": func(w *world) {
 		w.mkdir("/backup")
 		p := harness.StartProcess(w.t, w.root, "keelson", harness.KeelsonBinary(w.t), "--datastore=sqlite", "--listen-client-urls="+w.here(keelsonURL))
