@@ -62,7 +62,8 @@ func TestRollback(t *testing.T) {
 			w.Fatalf("the watcher is not told to list again: %+v", answer)
 		}
 		for range modelRetention + 1 {
-			w.awaitSnapshot(s, w.write(s, c))
+			w.write(s, c)
+			w.awaitSnapshot(s, c)
 		}
 		clitest.Prints(w.T, clitest.ExitOK, fmt.Sprintf("get /k --revision=%d --endpoints=%s", seen-1, endpoint), "-write")
 		clitest.Prints(w.T, clitest.ExitFailed, fmt.Sprintf("get /k --revision=%d --endpoints=%s", seen+9, endpoint), "gap")
@@ -98,7 +99,7 @@ func TestRollbackUnderRunningServer(t *testing.T) {
 	w.write(s, c)
 	whileDown("cp -a data old")
 	later := w.write(s, c)
-	w.awaitSnapshot(s, later)
+	w.awaitSnapshot(s, c)
 	whileDown("rm -r data; mv old data")
 	w.write(s, c)
 	clitest.Settles(t, clitest.ExitFailed, "status --endpoints="+endpoint, "rolled back", fmt.Sprintf("-%d-", later))

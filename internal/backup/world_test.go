@@ -323,7 +323,8 @@ func (w *world) boot(s *modelSite, meanwhile func()) (served string) {
 	}
 	s.had = append(s.had, served)
 	w.served[served] = true
-	w.awaitSnapshot(s, w.write(s, c))
+	w.write(s, c)
+	w.awaitSnapshot(s, c)
 	s.saved = s.want
 	if s.harmless {
 		w.expectHealthy(s, endpoint)
@@ -363,12 +364,16 @@ func (w *world) write(s *modelSite, c *clientv3.Client) int64 {
 	return s.revision
 }
 
-func (w *world) awaitSnapshot(s *modelSite, revision int64) {
-	line := regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s-`, revision, s.machine))
+// awaitSnapshot waits for a snapshot of the current data. A server that notices a rollback raises its revision meanwhile.
+func (w *world) awaitSnapshot(s *modelSite, c *clientv3.Client) {
 	testaid.Eventually(w, "a snapshot", func() bool {
 		time.Sleep(200 * time.Millisecond) // a listing is expensive
+		now, err := c.Get(w.Context(), "/k")
+		if err != nil {
+			return false
+		}
 		out, _, _ := clitest.Run(w.T, nil, "snapshot", "list", w.location(s)+"/daily")
-		return line.MatchString(out)
+		return regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s-`, now.Header.Revision, s.machine)).MatchString(out)
 	})
 }
 
