@@ -70,6 +70,7 @@ func (ms *machines) rescues(start string) {
 	a.Run("etcdctl put before " + damagedValue)
 	a.damage(alone)
 
+	page.Leave(t, "TestRescueWithPackage runs it", clusterRescue, "chown")
 	rescue := page.Take(t, clusterRescue, "mkdir ")
 	a.Run(rescue)
 	rescued := strings.Replace(page.Take(t, clusterRescue, "keelson --name=a"), "…", flags, 1)

@@ -68,6 +68,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/migration-by-hand.md":   {"test/transfer/page_test.go", "TestMigrationPage"},
 
 	"docs/start/look.md":     {"test/transfer/look_linux_test.go", "TestOwnCluster"},
+	"docs/reset.md":          {"test/docs/start_linux_test.go", "TestStartEdge"},
 	"docs/start/edge.md":     {"test/docs/start_linux_test.go", "TestStartEdge"},
 	"docs/start/ha.md":       {"test/docs/start_linux_test.go", "TestStartHA"},
 	"docs/start/postgres.md": {"test/docs/start_linux_test.go", "TestStartPostgres"},

@@ -144,6 +144,28 @@ func TestLostNodes(t *testing.T) {
 	hasNamespaces(nodes, "grown", "recovered")
 }
 
+// TestRescueWithPackage continues with the database of a last node whose Raft log is gone.
+func TestRescueWithPackage(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	rescue := func(prefix string) string {
+		return docspage.Command(t, "docs/cluster-recovery.md", clusterRescue, prefix)
+	}
+	nodes := newCluster(t)
+	onAll(nodes, docspage.Block{Text: "systemctl stop keelson"})
+	h := nodes[0]
+	h.Run("rm -r /var/lib/keelson/raft/wal/*")
+	h.Run(rescue("mkdir"))
+	h.Run(rescue("chown"))
+	h.Set("data-dir: /var/lib/keelson/alone")
+	const settings = "Remove a cluster's settings"
+	h.Do(docspage.Open(t, "docs/change-datastore.md", settings).Steps(t, settings)())
+	h.Run("systemctl start keelson")
+	hasNamespaces(nodes[:1], "grown")
+	createNamespace(h, "rescued")
+	awaitBackup(h, "rescued")
+}
+
 // TestTwoNodesPage sets up the page's two machines, and replaces each of them.
 func TestTwoNodesPage(t *testing.T) {
 	tier.Full(t)

@@ -86,9 +86,9 @@ func TestChangeDatastorePage(t *testing.T) {
 func TestRequirementsPage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	page := docspage.Open(t, "docs/requirements.md")
+	page := docspage.Open(t, "docs/requirements.md", "Test the disk")
 	h := docspage.NewSite(t).Host("cp1", "10.0.0.1")
-	h.Do(page.Steps(t, "Test the disk")())
+	h.Do(page.Steps(t, "Test the disk")().With("usec", "…"))
 	h.Run("! ls /var/lib/sync-test*")
 }
 

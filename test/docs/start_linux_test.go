@@ -73,8 +73,11 @@ func TestStartEdge(t *testing.T) {
 	hosts[1].Do(start)
 	hosts[1].Run(isEmpty)
 
-	h.Do(docspage.Block{Text: page.Take(t, "Rehearse a restore", "keelson reset")})
-	h.Do(start)
+	page.Take(t, "Rehearse a restore", "keelson reset")
+	next = docspage.Open(t, "docs/reset.md", "Starting over").Steps(t, "Starting over")
+	for range 3 {
+		h.Do(next())
+	}
 	h.Run(isEmpty)
 }
 
