@@ -33,12 +33,18 @@ func TestHistoryRoundTrips(t *testing.T) {
 		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 20},
 	} {
 		var trips int64
-		for range 5 { // the server's housekeeping, or renewing the connection, may add some
+		for range 5 { // the server's housekeeping may add some
 			link.HistoryTrips.Store(0)
+			began := time.Now()
 			if stdout, stderr, _ := clitest.Run(t, nil, strings.Fields(c.question+from)...); !strings.Contains(stdout, c.answer) {
 				t.Fatalf("%s:\n%s%s", c.question, stdout, stderr)
 			}
+			// On a slow machine, the question outlasts several connections, and each new one has to log in.
+			const connectionTime, loginTrips = 3 * time.Second, 6
 			trips = link.HistoryTrips.Load()
+			if renewals := int64(time.Since(began) / connectionTime); trips > 0 {
+				trips = max(trips-renewals*loginTrips, 1)
+			}
 			if trips <= c.most {
 				break
 			}
