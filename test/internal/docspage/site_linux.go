@@ -10,11 +10,11 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"golang.org/x/sys/unix"
 
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -41,16 +41,22 @@ func NewSite(t testing.TB) *Site {
 		t.Skip("only root can boot systemd in namespaces")
 	}
 	s := &Site{t: t, dir: harness.TempDir(t), CA: NewAuthority(t), work: make(chan func())}
-	entered := make(chan error)
+	outside, err := os.Open("/proc/thread-self/ns/net")
+	check(t, err)
 	go func() {
-		runtime.LockOSThread() // never unlocked, so that no other goroutine gets this network
-		entered <- syscall.Unshare(syscall.CLONE_NEWNET)
+		runtime.LockOSThread()
 		for f := range s.work {
 			f()
 		}
+		runtime.UnlockOSThread()
 	}()
-	t.Cleanup(func() { close(s.work) })
-	check(t, <-entered)
+	// The thread must return to the pool. If it exited, Pdeathsig would kill the servers that it has started for other tests.
+	t.Cleanup(func() {
+		s.inside(func() error { return unix.Setns(int(outside.Fd()), unix.CLONE_NEWNET) })
+		close(s.work)
+		check(t, outside.Close())
+	})
+	s.inside(func() error { return unix.Unshare(unix.CLONE_NEWNET) })
 	s.ip("link", "add", "name", "br0", "address", "02:00:00:00:ff:ff", "up", "type", "bridge")
 	s.ip("address", "add", gateway+"/16", "dev", "br0")
 	s.serve()
