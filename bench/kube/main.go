@@ -62,7 +62,8 @@ func main() {
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data, on the disk to be measured; PostgreSQL's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")
 	flag.DurationVar(&s.window, "duration", 0, "how long to measure (default 5s for reads, 10m for edge, steady and nodes)")
-	flag.StringVar(&s.programs, "programs", "", "for edge and nodes, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
+	flag.StringVar(&s.programs, "programs", "",
+		"for edge and nodes, the `directory` with kube-apiserver, kube-controller-manager and kube-scheduler")
 	flag.IntVar(&s.rounds, "rounds", 5, "how often reads and tasks are measured on each system")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), usage)

@@ -138,7 +138,8 @@ func (n *Node) errUsed(ctx context.Context) error {
 	if hasData, _ := n.hasData(ctx); hasData { // it only selects the advice
 		return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory has a separate store, as after a restore without --initial-cluster. "+
 			"To restore the cluster, stop all nodes, and run keelson restore with the settings of this one (docs/restore.md#a-cluster). "+
-			"To keep the data of the running nodes instead, move this directory aside and replace the node (docs/cluster-recovery.md#a-damaged-node)", driver.ErrConfig, n.self.PeerURLs)
+			"To keep the data of the running nodes instead, move this directory aside "+
+			"and replace the node (docs/cluster-recovery.md#a-damaged-node)", driver.ErrConfig, n.self.PeerURLs)
 	}
 	return fmt.Errorf("%w: the member with the peer URLs %v has been up before, but this data directory is empty: bring the member's data back, or remove the member and add it again (etcdctl member remove, then member add --learner), start it with --initial-cluster-state=existing, and promote it", driver.ErrConfig, n.self.PeerURLs)
 }

@@ -312,7 +312,8 @@ func (c *checker) raft(dir string, position eventlog.Position, stored uint64) er
 	}
 	if in.Incarnation != nil {
 		c.Note(`%v, so the other nodes may not notice if this node loses its data. No data is affected. `+
-			`To get a new incarnation, follow "Replace the damaged node" in docs/cluster-recovery.md while the others have a majority`, in.Incarnation)
+			`To get a new incarnation, follow "Replace the damaged node" in docs/cluster-recovery.md `+
+			`while the others have a majority`, in.Incarnation)
 	}
 	if in.Forced {
 		c.Note("%s", forcedNote(in))

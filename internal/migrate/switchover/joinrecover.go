@@ -57,7 +57,8 @@ func (j *Join) runRecovery(ctx context.Context, announce func(string)) error {
 		return nil
 	}
 	if taken {
-		return advice.Hint(err, "\nThe node had already begun to continue alone: see keelson status, and docs/cluster-recovery.md#undo-a-recovery.")
+		return advice.Hint(err, "\nThe node had already begun to continue alone: see keelson status, "+
+			"and docs/cluster-recovery.md#undo-a-recovery.")
 	}
 	if j.Job == JobForce && j.Running { // as the member that it was
 		err = errors.Join(err, j.systemctl(context.WithoutCancel(ctx), "start --no-block keelson"))

@@ -122,7 +122,8 @@ func (h *Host) PowerOn() {
 	h.boots++
 	h.link = fmt.Sprint("veth", h.boots)
 	mac := append(net.HardwareAddr{2, 0}, net.ParseIP(h.address).To4()...)
-	h.ip("link", "add", "name", h.link, "up", "master", "br0", "type", "veth", "peer", "name", "eth0", "address", mac.String(), "netns", h.init)
+	h.ip("link", "add", "name", h.link, "up", "master", "br0", "type", "veth",
+		"peer", "name", "eth0", "address", mac.String(), "netns", h.init)
 	h.Run("ip address add " + h.address + "/16 dev eth0; ip link set eth0 up; ip route add default via " + gateway)
 }
 

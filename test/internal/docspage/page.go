@@ -58,7 +58,7 @@ func Open(t testing.TB, name string, sections ...string) *Page {
 		defer p.mu.Unlock()
 		for _, c := range p.left {
 			named := c.inline && slices.ContainsFunc(p.taken, func(taken command) bool { return strings.Contains(taken.text, c.text) })
-			if !named && !t.Failed() && !t.Skipped() {
+			if !named && !t.Failed() && !t.Skipped() { // without root, NewSite skips after the page is open
 				t.Errorf("%s, %q: nothing runs %q", name, c.section, c.text)
 			}
 		}
