@@ -64,6 +64,13 @@ var failovers = []failover{
 	}},
 }
 
+// whileTogether adapts f to two nodes, which have no failover while the leader runs alone.
+func (f failover) whileTogether(witness string) failover {
+	return failover{f.name, f.survives, func(c *cluster, leader *node, disk *faultdisk.Disk) func() {
+		return harness.FailEither(c.t, witness, leader.Server, c.others(leader)[0].Server, func() func() { return f.begin(c, leader, disk) })
+	}}
+}
+
 // TestFailoverIsOnlyAPause: whatever happens to the leader, clients that never retry get the true response to every
 // write, and the log has each write once.
 func TestFailoverIsOnlyAPause(t *testing.T) {
@@ -74,12 +81,14 @@ func TestFailoverIsOnlyAPause(t *testing.T) {
 				tier.Full(t)
 			}
 			t.Parallel()
-			c, disks := startFailoverCluster(t, slices.Repeat([]string{harness.KeelsonBinary(t)}, n)...)
+			witness := harness.TempDir(t)
+			c, disks := startFailoverCluster(t, witness, slices.Repeat([]string{harness.KeelsonBinary(t)}, n)...)
 			rnd := faults.NewRandom(t)
 			for range faults.Rounds(t) {
 				for _, f := range failovers {
 					if n == 2 {
 						harness.AwaitFailover(t, c.nodes[0].Server, c.nodes[1].Server)
+						f = f.whileTogether(witness)
 					}
 					leader := c.leader()
 					via := c.others(leader)
@@ -98,7 +107,7 @@ func TestFailoverIsOnlyAPause(t *testing.T) {
 func TestFailoverBesideReleasedNode(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, disks := startFailoverCluster(t, harness.KeelsonBinary(t), harness.KeelsonBinary(t), harness.PreviousBinary(t))
+	c, disks := startFailoverCluster(t, "", harness.KeelsonBinary(t), harness.KeelsonBinary(t), harness.PreviousBinary(t))
 	leader := c.nodes[0]
 	for _, f := range failovers {
 		c.makeLeader(leader)
@@ -106,9 +115,9 @@ func TestFailoverBesideReleasedNode(t *testing.T) {
 	}
 }
 
-// startFailoverCluster starts a node for each program. Two get a witness.
-func startFailoverCluster(t *testing.T, programs ...string) (*cluster, map[*node]*faultdisk.Disk) {
-	disks, witness := map[*node]*faultdisk.Disk{}, harness.TempDir(t)
+// startFailoverCluster starts a node for each program. Two use the witness.
+func startFailoverCluster(t *testing.T, witness string, programs ...string) (*cluster, map[*node]*faultdisk.Disk) {
+	disks := map[*node]*faultdisk.Disk{}
 	c := startClusterWith(t, len(programs), func(i int, x *node) {
 		disks[x] = faultdisk.New(t, programs[i])
 		x.Program = disks[x].Program

@@ -59,18 +59,29 @@ func Pins(dir string, id uint64) (pins int) {
 	return pins
 }
 
-// KillEither kills victim at a moment when survivor can take over, with the witness in dir. On a
-// busy machine a leader may find its peer too slow and run alone at any time.
+// KillEither is FailEither for a crash.
 func KillEither(t testing.TB, dir string, victim, survivor *Server) {
+	t.Helper()
+	FailEither(t, dir, victim, survivor, func() func() {
+		victim.Kill()
+		return victim.Restart
+	})
+}
+
+// FailEither begins a fault of victim at a moment when survivor can take over, with the witness in dir. On a
+// busy machine a leader may find its peer too slow and run alone at any time. The fault then ends, and begins again.
+func FailEither(t testing.TB, dir string, victim, survivor *Server, begin func() (end func())) (end func()) {
 	t.Helper()
 	id := victim.MemberID()
 	for range 10 {
 		before := Pins(dir, id)
 		AwaitFailover(t, victim, survivor)
-		if victim.Kill(); Pins(dir, id) == before {
-			return
+		end = begin()
+		if Pins(dir, id) == before {
+			return end
 		}
-		victim.Restart()
+		end()
 	}
 	t.Fatal("the node keeps pinning the witness")
+	return nil
 }
