@@ -3,7 +3,6 @@ package clitest
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -50,7 +49,7 @@ func start(t *testing.T, cmd *exec.Cmd) *Process {
 		p.Signal(syscall.SIGKILL)
 		p.Ends()
 		if t.Failed() {
-			t.Log(p.report())
+			t.Logf("the log of pid %d, %s:\n%s", p.Process.Pid, p.ProcessState, p.log())
 		}
 	})
 	return p
@@ -71,7 +70,7 @@ func (p *Process) watch(stderr io.Reader) {
 	}
 	_ = p.Wait()
 	if !p.expected.Load() && !provoked(p.ProcessState.ExitCode(), p.log()) {
-		testaid.Abort(p.t, "a server exited unexpectedly: %s", p.report())
+		testaid.Abort(p.t, "a server exited unexpectedly: pid %d, %s, with this log:\n%s", p.Process.Pid, p.ProcessState, p.log())
 	}
 }
 
@@ -87,11 +86,6 @@ func (p *Process) log() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return strings.Join(p.lines, "\n") + "\n"
-}
-
-// report describes a process that has exited.
-func (p *Process) report() string {
-	return fmt.Sprintf("pid %d, %s, with this log:\n%s", p.Process.Pid, p.ProcessState, p.log())
 }
 
 // Says waits until the log contains text, and returns that line.
