@@ -75,7 +75,9 @@ func Visit(t *testing.T, from string, args ...string) *Visitor {
 	testaid.Must(t, err)
 	jar, err := cookiejar.New(nil)
 	testaid.Must(t, err)
-	v := &Visitor{Client: &http.Client{Jar: jar, Timeout: time.Minute}, t: t, page: "http://" + address.Host}
+	// Whenever a test closes an httptest.Server, that can break a request on the default transport.
+	client := &http.Client{Transport: new(http.Transport), Jar: jar, Timeout: time.Minute}
+	v := &Visitor{Client: client, t: t, page: "http://" + address.Host}
 	v.Get("/?" + address.RawQuery)
 	return v
 }
