@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // Transcript compares text with the file testdata/NAME.txt, named for the test.
@@ -34,13 +36,16 @@ func Transcript(t testing.TB, text string) {
 }
 
 // Says reports whether text contains phrase, for checks that it must not. It fails the test if no
-// string in keelson's source has the phrase, because such a check would pass forever.
+// string in keelson's source has the phrase, because such a check would pass forever. The quick tier
+// leaves that out: Go repeats a test after a change to any file that the test has read.
 func Says(t testing.TB, text, phrase string) bool {
 	t.Helper()
-	all, err := sourceStrings()
-	Must(t, err)
-	if !strings.Contains(all, phrase) {
-		t.Errorf("keelson cannot say %q: has it been reworded?", phrase)
+	if tier.Runs("gate") {
+		all, err := sourceStrings()
+		Must(t, err)
+		if !strings.Contains(all, phrase) {
+			t.Errorf("keelson cannot say %q: has it been reworded?", phrase)
+		}
 	}
 	return strings.Contains(text, phrase)
 }

@@ -4,9 +4,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"github.com/keelson-io/keelson/internal/cli/transfer"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 // TestRestoreOneNodeOfJoinedCluster follows the advice for a cluster without --initial-cluster:
@@ -65,9 +67,11 @@ func TestLostNodesReturn(t *testing.T) {
 	a.refuses("takes this node for")
 }
 
+// keelson links only the commands that move data, so that a change to another one does not repeat this package's tests.
 func keelson(t *testing.T, args ...string) {
 	t.Helper()
-	c := cmd.New()
+	c := &cobra.Command{Use: "keelson"}
+	c.AddCommand(transfer.Commands(nil)...)
 	c.SetArgs(args)
 	testaid.Must(t, c.ExecuteContext(t.Context()))
 }

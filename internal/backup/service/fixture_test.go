@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -44,5 +44,5 @@ func start(t *testing.T, cfg embed.Config) (*embed.Server, *test.Hook) {
 func metricsOf(t *testing.T, s *embed.Server) string { return nodetest.Metrics(t, s.Endpoint()) }
 
 func clientOf(t *testing.T, s *embed.Server) *clientv3.Client {
-	return clitest.Connect(t, s.Endpoint())
+	return etcdtest.Connect(t, clientv3.Config{Endpoints: []string{s.Endpoint()}})
 }
