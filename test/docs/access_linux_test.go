@@ -39,7 +39,9 @@ func TestTLSPage(t *testing.T) {
 	page := docspage.Open(t, "docs/tls.md")
 	s := newTLSServer(t, page)
 	const get = "cd keelson-ca; curl -sS --cacert /etc/keelson/ca.crt https://10.0.0.5:2379/health "
-	s.Refuses(get, "curl: (") // it reads the alert, or fails to write
+	// curl reads the alert, or fails to write. Other codes mean that the server is down, or that a file is wrong.
+	const isRefused = ` && code=0 || code=$?; echo $code | grep -xE '16|35|55|56'`
+	s.Run(get + isRefused)
 
 	next := page.Steps(t, "Renew a certificate")
 	s.Do(s.issueServer.With("365", "999"))
@@ -61,7 +63,7 @@ func TestTLSPage(t *testing.T) {
 	s.Do(next())
 	s.RestartKubernetes()
 	s.Do(next())
-	s.Refuses(asOld, "curl: (")
+	s.Run(asOld + isRefused)
 
 	s.Do(page.Steps(t, "Certificates for a cluster")())
 	s.Run("cd keelson-ca; openssl verify -CAfile peer-ca.crt -purpose sslclient a-peer.crt")
