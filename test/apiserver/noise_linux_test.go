@@ -75,9 +75,7 @@ func TestNoisyCluster(t *testing.T) {
 		testaid.Must(t, err)
 		memory, used = append(memory, peak>>10), append(used, s.size(t)>>20)
 		if i == 0 || i == 2 || i == 4 { // the last process lives long enough to show growth
-			s.restarting.Lock()
-			s.backend.Restart()
-			s.restarting.Unlock()
+			s.restart(t, i != 0) // a third crash would be a crash loop
 		}
 	}
 	t.Logf("%d MiB written; peak memory %v MiB; disk %v MiB", s.written.Load()>>20, memory, used)
@@ -110,6 +108,15 @@ func startSoak(t *testing.T, retention time.Duration) *soak {
 		fmt.Sprint("--quota-backend-bytes=", soakQuota), fmt.Sprint("--history-max-bytes=", soakHistory),
 	), "--etcd-compaction-interval=30s")
 	return s
+}
+
+func (s *soak) restart(t *testing.T, crash bool) {
+	s.restarting.Lock()
+	defer s.restarting.Unlock()
+	if !crash {
+		testaid.Must(t, s.backend.Stop())
+	}
+	s.backend.Restart()
 }
 
 // rewrite replaces most of a large object, and records an Event, about five times a second.
