@@ -67,6 +67,15 @@ func (r *rig) awaitAPIs() {
 			_, err := n.request(c, http.MethodPost, `{"metadata": {"generateName": "up-"}}`)
 			return err == nil
 		})
+		// The balancer has no health check, and a kube-apiserver refuses admin.conf until it has loaded the roles.
+		harness.Eventually(r.t, n.name+" is ready", func() bool {
+			resp, err := c.Get("https://" + n.address + ":6443/readyz")
+			if err != nil {
+				return false
+			}
+			defer resp.Body.Close()
+			return resp.StatusCode == http.StatusOK
+		})
 	}
 }
 
