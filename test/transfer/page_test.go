@@ -193,8 +193,8 @@ func (w *world) mkdir(paths ...string) {
 	}
 }
 
-// absolute matches a path on the page: after a blank, a quote, an equals sign or unix://.
-var absolute = regexp.MustCompile(`(^|[ ='"]|unix://)/(var|etc|run|root|backup)\b`)
+// absolute matches a path on the page: after a blank, a quote, a separator or any URL's scheme.
+var absolute = regexp.MustCompile(`(^|[ ='",:]|://)/(var|etc|run|root|backup)\b`)
 
 // here changes a text of the page for this machine.
 func (w *world) here(text string) string {
