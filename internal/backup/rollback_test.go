@@ -34,7 +34,7 @@ func TestRollback(t *testing.T) {
 		} else {
 			w.replace(s.place, old)
 		}
-		w.awaitNextSecond()
+		awaitNextSecond()
 
 		storage.unreachable.Store(w.Name(), true)
 		endpoint, c, stop := w.connect(s)

@@ -378,7 +378,7 @@ func (w *world) awaitSnapshot(s *modelSite, c *clientv3.Client) {
 }
 
 // awaitNextSecond lets the whole seconds of the backups' times fall before the next start.
-func (w *world) awaitNextSecond() {
+func awaitNextSecond() {
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 }
 

@@ -108,7 +108,7 @@ func (s *Shipper) compareNewest(ctx context.Context, newest Timeline, reason str
 	if s.Compare == nil {
 		return reason, nil
 	}
-	if reason == "" || reason == reasonImported || newest.tip.Data != s.name || !newest.Restorable() {
+	if reason == "" || reason == reasonImported || !s.hasDataOf(newest) || !newest.Restorable() {
 		_, err := s.Compare(ctx, Timeline{}, false)
 		return reason, err
 	}
@@ -196,13 +196,14 @@ func (s *Shipper) isRewound(ctx context.Context, holder header) bool {
 func (s *Shipper) observe(ctx context.Context, b *Backup, newest Timeline) (observation, error) {
 	match, err := s.matchLog(ctx, newest)
 	revision, _ := s.Store.Revision()
+	// This comes first, since it reads the location's records for the other questions.
+	chosen := newest.tip.Data != s.name && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
 	o := observation{
-		log: match, sameData: newest.tip.Data == s.name,
+		log: match, sameData: s.hasDataOf(newest), chosen: chosen,
 		imported: s.Seed.Imported && s.Seed.Data == s.name, written: revision > 1, shared: s.Shared, gap: s.gap,
 		empty: newest.Empty(), damaged: newest.Problem != "", nameless: s.known && newest.tip.Data == "",
 		fenced: s.fenced, lost: s.lost, lostBefore: s.hasLost(),
 	}
-	o.chosen = !o.sameData && s.Discarded != nil && s.Discarded(ctx, newest.Series(), s.name)
 	o.migrated = s.wasMigrated(newest)
 	raised := bump.IsRestore(newest.Newest.Revision, revision)
 	switch {

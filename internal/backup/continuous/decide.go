@@ -12,7 +12,7 @@ const (
 // observation is what a server knows about its data and the newest timeline.
 type observation struct {
 	log      logMatch
-	sameData bool // the timeline has the name of this data
+	sameData bool // the timeline has this data, though perhaps in another state
 	restored bool // a restore or a repair has put this data in the place of the backup's
 	chosen   bool // the operator has discarded the data of the timeline for this data
 	imported bool // the data has come back from another datastore, with all its writes

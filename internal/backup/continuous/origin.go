@@ -51,6 +51,12 @@ func (b *Backup) Reaches(ctx context.Context, name string, revision int64) (bool
 	return false, err
 }
 
+// hasDataOf reports whether the server has the timeline's data. Growing into a cluster renames the data,
+// and a timeline shows that only with its next write.
+func (s *Shipper) hasDataOf(t Timeline) bool {
+	return t.tip.Data == s.name || s.GrewFrom != nil && s.GrewFrom(t.origin())
+}
+
 // wasRestored reports whether a restore has made the server's data to succeed that of b, as the data's name records.
 // If damage has left no name to compare with, any raised data is accepted.
 func (s *Shipper) wasRestored(ctx context.Context, b *Backup, newest Timeline, raised bool) (bool, error) {
@@ -114,12 +120,16 @@ func (h header) series() string { return cmp.Or(h.Series, h.Data) }
 // Series returns the series of the data that has last shipped to the timeline.
 func (t Timeline) Series() string { return t.tip.series() }
 
+func (t Timeline) origin() lineage.Timeline {
+	return lineage.Timeline{Number: t.Number, Series: t.Series(), Newest: time.Unix(t.tip.Time, 0), Revision: t.Newest.Revision}
+}
+
 // Origins returns the timelines that have data, or may have.
 func (b *Backup) Origins(ctx context.Context) (all []lineage.Timeline, _ error) {
 	timelines, err := b.Timelines(ctx)
 	for _, t := range timelines {
 		if !t.Empty() && (t.Restorable() || t.Reason != reasonChosen) {
-			all = append(all, lineage.Timeline{Number: t.Number, Series: t.Series(), Newest: time.Unix(t.tip.Time, 0), Revision: t.Newest.Revision})
+			all = append(all, t.origin())
 		}
 	}
 	return all, err

@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -59,6 +60,9 @@ type Options struct {
 
 	// MigratedFrom, if set, is lineage.Records.MigratedFrom for the server's backup locations.
 	MigratedFrom func(name, series string) bool
+
+	// GrewFrom, if set, reports whether this data is the cluster into which a timeline's server has grown.
+	GrewFrom func(lineage.Timeline) bool
 
 	// WasAway, if set, reports whether a timeline's data was served in the place of this data. No restore has then replaced it.
 	WasAway func(Timeline) bool

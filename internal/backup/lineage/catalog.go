@@ -78,12 +78,23 @@ func (c Catalog) Newest(series string) (at time.Time) {
 // that is the last one. Data that has moved shows its new series only with its next write.
 func (c Catalog) TimelineOf(r Record) (_ Timeline, last bool) {
 	for i, t := range slices.Backward(c.Timelines) {
-		moved := (r.Began == Copied || r.Began == Clustered) && t.Series == r.Parent && !t.Newest.After(r.Since)
-		if t.Series == r.Series || t.Series == "" || moved {
+		if t.Series == r.Series || t.Series == "" || r.movedFrom(t) {
 			return t, i == len(c.Timelines)-1
 		}
 	}
 	return Timeline{}, false
+}
+
+func (r Record) movedFrom(t Timeline) bool {
+	return (r.Began == Copied || r.Began == Clustered) && t.Series == r.Parent && !t.Newest.After(r.Since)
+}
+
+// GrewFrom reports whether a series is the cluster into which the timeline's server has grown, in its own data directory.
+func (c Catalog) GrewFrom(series string, t Timeline) bool {
+	return slices.ContainsFunc(c.Records, func(r Record) bool {
+		founded := r.Series == series && r.Began == Clustered && r.movedFrom(t)
+		return founded && c.wroteAny(t.Series, r.Writer.Is)
+	})
 }
 
 func (c Catalog) isDrill(series string) bool {

@@ -129,3 +129,28 @@ func TestMigratedFrom(t *testing.T) {
 		}
 	}
 }
+
+func TestGrewFrom(t *testing.T) {
+	founder := Store{Writer: siteA, Data: dataB, Founded: dataA, Member: true}
+	follower := Store{Writer: siteB, Data: dataB, Member: true}
+	clone := Store{Writer: movedA, Data: dataB, Founded: dataA, Member: true}
+	shipped := func() *story { return afterA().ships(dataA) }
+	for name, c := range map[string]struct {
+		story  *story
+		series string
+		want   bool
+	}{
+		"a peer after its founder":   {shipped().starts(founder).starts(follower), dataB, true},
+		"a founder after its peer":   {shipped().starts(follower).starts(founder), dataB, true},
+		"the founder has no record":  {shipped().starts(follower), dataB, false},
+		"another cluster":            {shipped().starts(founder), resetData, false},
+		"a clone has grown":          {shipped().starts(clone), dataB, false},
+		"the original has continued": {afterA().starts(founder).ships(dataA), dataB, false},
+		"another store's timeline":   {afterA().runs(siteA, resetData, 0).ships(resetData).starts(founder), dataB, false},
+		"a restore":                  {shipped().runs(siteA, restoredA, 0), restoredA, false},
+	} {
+		if c.story.catalog().GrewFrom(c.series, c.story.timelines[0]) != c.want {
+			t.Errorf("%s: want %t", name, c.want)
+		}
+	}
+}

@@ -71,7 +71,8 @@ func (c Catalog) SnapshotsOfData(r Record) []inventory.Snapshot {
 // Lacking says what it means that the data of r lacks writes of a series of the same data. original says whether
 // that series' data location still has data. On another machine, an old copy cannot be told from a clone.
 func (c Catalog) Lacking(r Record, series string, original Presence) notice.Kind {
-	if series == r.Series || original != Present && c.wroteAny(series, r.Writer.sameHardware) {
+	own := series == r.Series || c.GrewFrom(r.Series, Timeline{Series: series})
+	if own || original != Present && c.wroteAny(series, r.Writer.sameHardware) {
 		return notice.Rollback
 	}
 	return notice.Behind

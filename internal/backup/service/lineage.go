@@ -227,6 +227,12 @@ func (s *Service) migratedFrom(name, series string) bool {
 	return c.MigratedFrom(name, series)
 }
 
+// grewFrom implements continuous.Options.GrewFrom.
+func (s *Service) grewFrom(t lineage.Timeline) bool {
+	c, own := s.keeper.Catalog()
+	return c.GrewFrom(own.Series, t)
+}
+
 // describeOrigin implements backup.Origin.Describe.
 func (s *Service) describeOrigin(ctx context.Context, series string) string {
 	l, err := s.list(ctx, s.snapshotStore)

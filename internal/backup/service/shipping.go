@@ -74,6 +74,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		name, err := os.ReadFile(filepath.Join(dir, layout.BackupID))
 		opt.NodeName = string(name)
 		opt.MigratedFrom = s.migratedFrom
+		opt.GrewFrom = s.grewFrom
 		if err != nil && !errors.Is(err, os.ErrNotExist) { // only restored nodes have one
 			opt.Name = func(context.Context) (string, error) { return "", advice.Hint(err, ": fix that, and restart") }
 		}
