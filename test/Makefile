@@ -58,8 +58,12 @@ crash:
 	$(GOTEST) ./crash ./internal/...
 
 # etcd also passes this: KEELSON_TEST_BACKEND=etcd make apiserver.
+# The whole suite needs so many programs that compiling them would use up its time limit, so they are built first.
 apiserver: export KEELSON_TEST_BACKEND ?= keelson
 apiserver:
+ifeq ($(KEELSON_TEST_DATASTORE)$(filter gate,$(KEELSON_TIER)),)
+	cd harness && $(AS_BUILT) go run ./cmd/tools kube-apiserver kube-controller-manager kubeadm kubectl kine
+endif
 	cd apiserver && $(GOTEST) -parallel 3 $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
 
 deb: ## build the deb and the archive, unpack them, and run their program
