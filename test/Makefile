@@ -13,6 +13,10 @@ include ../common.mk
 # $(call marked,JOB) selects the tests with the mark tier.Scheduled(t, "JOB").
 marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | paste -s -d '|' -))$$"
 
+# $(call prebuild,PROGRAMS) compiles programs ahead of the tests. On a busy machine, that could use up their time limit.
+prebuild = cd harness && $(AS_BUILT) go run ./cmd/tools $1
+CLUSTER_RELEASES = $(sort $(shell sed -n -E 's/^const .* = "([0-9a-f]{40})"$$/\1/p' cluster/*_test.go))
+
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
 JOBS := argocd browser controlplanes failovers galera gray helm image k0s kine managed minio node packages patroni servers upstream
@@ -30,10 +34,11 @@ list:
 all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
 
 suites: ## run all suites of this module except hostile, which needs the machine to itself
+	$(call prebuild,$(CLUSTER_RELEASES))
 	$(GOTEST) -p 2 $$(go list ./... | grep -v /hostile$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
-	cd harness && $(AS_BUILT) go run ./cmd/tools
+	$(call prebuild)
 
 $(PLAIN):
 	$(GOTEST) ./$@
@@ -58,11 +63,10 @@ crash:
 	$(GOTEST) ./crash ./internal/...
 
 # etcd also passes this: KEELSON_TEST_BACKEND=etcd make apiserver.
-# The whole suite needs so many programs that compiling them would use up its time limit, so they are built first.
 apiserver: export KEELSON_TEST_BACKEND ?= keelson
 apiserver:
 ifeq ($(KEELSON_TEST_DATASTORE)$(filter gate,$(KEELSON_TIER)),)
-	cd harness && $(AS_BUILT) go run ./cmd/tools kube-apiserver kube-controller-manager kubeadm kubectl kine
+	$(call prebuild,kube-apiserver kube-controller-manager kubeadm kubectl kine)
 endif
 	cd apiserver && $(GOTEST) -parallel 3 $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
 
@@ -159,7 +163,7 @@ KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
 # Argo CD serves its metrics on all addresses, so the tests get a network of their own, where nothing can be downloaded.
 argocd: $(KEELSON_ARGOCD_BIN)
 	$(MAKE) -C .. build
-	cd harness && $(AS_BUILT) go run ./cmd/tools kube-apiserver kube-controller-manager kubectl
+	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
 	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_ARGOCD_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) \
 		-exec $(ROOT)/.ci/isolated .
 

@@ -1,10 +1,12 @@
 // Command tools builds every program that the tests run into the cache, so that tests do
-// not take longer the first time. With arguments, it builds only those programs.
+// not take longer the first time. With arguments, it builds only those programs. A full
+// commit ID stands for the keelson of that commit.
 package main
 
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"time"
 
 	"github.com/keelson-io/keelson/test/harness"
@@ -24,7 +26,7 @@ func run() error {
 	}
 	for _, name := range names {
 		began := time.Now()
-		path, err := harness.BuildTool(name)
+		path, err := build(name)
 		if err != nil {
 			return fmt.Errorf("building %s: %w", name, err)
 		}
@@ -33,4 +35,13 @@ func run() error {
 		}
 	}
 	return nil
+}
+
+var commitID = regexp.MustCompile(`^[0-9a-f]{40}$`)
+
+func build(name string) (string, error) {
+	if commitID.MatchString(name) {
+		return harness.BuildRelease(name)
+	}
+	return harness.BuildTool(name)
 }
