@@ -156,6 +156,12 @@ func (w *world) replace(place, from string) {
 	}
 	db, err := pgx.Connect(w.Context(), w.pg.URL("postgres"))
 	testaid.Must(w, err)
+	testaid.Eventually(w, "the stopped servers' sessions have ended", func() bool { // PostgreSQL waits only 5 s for them
+		const query = "SELECT count(*) FROM pg_stat_activity WHERE datname IN ($1, $2)"
+		var sessions int
+		testaid.Must(w, db.QueryRow(w.Context(), query, place, from).Scan(&sessions))
+		return sessions == 0
+	})
 	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "DROP DATABASE IF EXISTS "+place)))
 	testaid.Must(w, clitest.ErrOf(db.Exec(w.Context(), "CREATE DATABASE "+place+" TEMPLATE "+cmp.Or(from, "template0"))))
 	testaid.Must(w, db.Close(w.Context()))
