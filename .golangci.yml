@@ -36,7 +36,7 @@ linters:
             - "!$test"
             - "!${base-path}/pkg/server/**" # maps keelson's errors to codes
             - "!${base-path}/{pkg/gateway,pkg/forward,pkg/cluster,internal/cluster/raftpeer}/**" # reject requests themselves
-            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/migrate/tenant,internal/cli,internal/kube/query,internal/health,internal/cluster/backfill,internal/backup/ledger,pkg/historypb}/**" # clients, and generated code
+            - "!${base-path}/{pkg/past,pkg/snapshot/remote,internal/migrate/tenant,internal/cli,internal/kube/query,internal/health,internal/cluster/backfill,internal/purge/ledger,pkg/historypb}/**" # clients, and generated code
           deny:
             - pkg: google.golang.org/grpc/codes
               desc: return a sentinel error, and map it in pkg/server/errors.go

@@ -14,7 +14,7 @@ var unpaced = map[string][]string{
 		"internal/backup/continuous/seed.go Save",
 		"internal/base/startup/files.go open",
 		"internal/cli/migrate/settings.go checkBucket",
-		"internal/cluster/seat/recovery.go NewRequest",
+		"internal/cluster/memberfile/recovery.go NewRequest",
 		"internal/migrate/takeover/file.go acquire",
 		"internal/storage/objstore/directory.go Try",
 		"internal/storage/repair/install.go lock",

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 

@@ -9,27 +9,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/turn"
+	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 )
 
 // takingTurns returns the nodes of a cluster, of which the first leads. It fails the test if two write at once.
 func takingTurns(t *testing.T, size int, takes time.Duration) (nodes []*fixture) {
-	takers := make([]turn.Taker, size)
+	takers := make([]snapshotlock.Taker, size)
 	var writing atomic.Int32
 	for i := range size {
 		f := newFixture(t, "@daily", "7")
 		f.takes = takes
 		f.mine.Store(i == 0)
 		f.opt.Standby = func() bool { return true }
-		var peers []turn.Peer
+		var peers []snapshotlock.Peer
 		for j := range size {
 			if j != i {
-				ask := func(context.Context) (turn.State, error) { return takers[j].State(), nil }
-				peers = append(peers, turn.Peer{ID: uint64(j + 1), Ask: ask})
+				ask := func(context.Context) (snapshotlock.State, error) { return takers[j].State(), nil }
+				peers = append(peers, snapshotlock.Peer{ID: uint64(j + 1), Ask: ask})
 			}
 		}
 		f.opt.Turn = func(ctx context.Context, limit time.Duration) (func(), error) {
-			return takers[i].Take(ctx, limit, func() []turn.Peer { return peers })
+			return takers[i].Take(ctx, limit, func() []snapshotlock.Peer { return peers })
 		}
 		write := f.opt.Write
 		f.opt.Write = func(ctx context.Context, path string) (Contents, error) {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 )
 
 const deadlineService = "keelson.lease.v1.Deadlines"

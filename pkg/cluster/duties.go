@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
 )
 
 const dutyService = "keelson.duty.v1.Duty"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -21,12 +21,12 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// force obeys --force-new-cluster or a seat.Request, unless the flag is a leftover or the cluster is alive.
+// force obeys --force-new-cluster or a memberfile.Request, unless the flag is a leftover or the cluster is alive.
 func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	used := filepath.Join(n.dir, layout.ForceUsed)
 	confirmed := os.Remove(filepath.Join(n.dir, layout.ForceConfirmed)) == nil
-	if seat.RequestIn(n.dir) == seat.Abandoned {
-		_ = seat.DropRequest(n.dir) // it would only hold up a later restore
+	if memberfile.RequestIn(n.dir) == memberfile.Abandoned {
+		_ = memberfile.DropRequest(n.dir) // it would only hold up a later restore
 	}
 	_, err := os.Stat(used)
 	switch {
@@ -71,7 +71,7 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if up := found.names(probeAnswers); up != "" {
 		n.log.WithField("nodes", up).Warn("other nodes of the old cluster are running: stop those that do not exit as removed. They may have writes that this node lacks, so keep their data directories")
 	}
-	if n.set.requested && (seat.RequestIn(n.dir) == seat.NoRequest || seat.TakeRequest(n.dir) != nil) {
+	if n.set.requested && (memberfile.RequestIn(n.dir) == memberfile.NoRequest || memberfile.TakeRequest(n.dir) != nil) {
 		n.log.Warn("keelson join --recover has ended, so this node stays a member of its cluster")
 		return nil //nolint:nilerr // a request that cannot be taken is not in force
 	}
@@ -96,7 +96,7 @@ func recordForcing(dir string, lenient bool) error {
 		return err
 	}
 	from := in.Revision - bump.Survivor - 1 // the raise puts a key, and deletes it
-	return seat.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: from, To: in.Revision, Lenient: lenient})
+	return memberfile.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: from, To: in.Revision, Lenient: lenient})
 }
 
 // newerSurvivor returns the advice to force another node if one that answers has a newer log, or "".

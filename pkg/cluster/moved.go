@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -34,7 +34,7 @@ func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
 		r.takeSeat()
 		return nil
 	}
-	renumbered := n.set.automatic && seat.IsHere(n.dir)
+	renumbered := n.set.automatic && memberfile.IsHere(n.dir)
 	if err := r.checkOthersURL(members); err != nil && !renumbered {
 		return err
 	}
@@ -79,7 +79,7 @@ func (r *relocator) recordSeat() {
 	for _, m := range without(r.members.Members, n.id.Node) {
 		urls = append(urls, m.PeerURLs...)
 	}
-	if err := seat.Take(n.dir, urls); err != nil {
+	if err := memberfile.Take(n.dir, urls); err != nil {
 		n.log.WithError(err).Warn("cannot record the members' addresses; trying again at the next start")
 	}
 }

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -129,13 +129,13 @@ func (c *newcomer) claim(s *survey) error {
 // findCluster sets the IDs of a new node that manages its own membership. The listeners are open.
 func (n *Node) findCluster(ctx context.Context) error {
 	hasData, err := n.hasData(ctx)
-	first, restored := len(n.set.Join) == 0, hasData && seat.Load(n.dir).Founder
+	first, restored := len(n.set.Join) == 0, hasData && memberfile.Load(n.dir).Founder
 	switch {
 	case err != nil:
 		return err
-	case !hasData && seat.Load(n.dir).Former != 0:
+	case !hasData && memberfile.Load(n.dir).Former != 0:
 		return rejoiner{n}.join(ctx)
-	case hasData && (first || seat.Load(n.dir).First):
+	case hasData && (first || memberfile.Load(n.dir).First):
 		n.deriveIDs()
 		return nil
 	case hasData && !restored && !n.set.mayFound():
@@ -168,7 +168,7 @@ func (n *Node) findCluster(ctx context.Context) error {
 // form is one attempt of findCluster: it observes, decides and acts.
 func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.Time) error {
 	f.self = c.update(f.self)
-	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers(), addresses(seat.Load(n.dir).PeerURLs)), f.self)
+	s := n.survey(ctx, slices.Concat(f.targets, c.knownCallers(), addresses(memberfile.Load(n.dir).PeerURLs)), f.self)
 	f.overdue, f.walDir = time.Since(began) > listen.Patience, raftlog.CheckWALDir(n.dir, n.set.WALDir)
 	next, err := f.decide(s)
 	switch next.step {
@@ -187,7 +187,7 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 			return err
 		}
 		if f.restored {
-			if err := seat.TakeRequest(n.dir); err != nil {
+			if err := memberfile.TakeRequest(n.dir); err != nil {
 				return fmt.Errorf("%w: %w. To start a cluster from the data in %s, run keelson join --recover again. "+
 					"To return to the old cluster, run keelson join --rejoin", driver.ErrConfig, err, n.dir)
 			}
@@ -213,7 +213,7 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 
 // inherit offers the leader's settings to this node before it joins, so that it never leads without them.
 func (n *Node) inherit(ctx context.Context, leader raftlog.Member) error {
-	if n.set.Inherit == nil || seat.Load(n.dir).Former != 0 { // a reboot changes no settings
+	if n.set.Inherit == nil || memberfile.Load(n.dir).Former != 0 { // a reboot changes no settings
 		return nil
 	}
 	shared, err := n.callAny(ctx, leader.PeerURLs, methodSettings, profile{})

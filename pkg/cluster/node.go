@@ -22,10 +22,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
 	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
-	"github.com/keelson-io/keelson/internal/cluster/turn"
+	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -78,7 +78,7 @@ type Node struct {
 
 	neighbors neighbors
 	notes     dutyNotes
-	turns     turn.Taker
+	turns     snapshotlock.Taker
 
 	deadlines  deadlines.Replica
 	lessorTerm atomic.Uint64 // in which the lessor runs, or ran last

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 )
 
 // A recovered node may meet its old cluster again:
@@ -30,7 +30,7 @@ type meeting struct {
 // profile is the node's profile, with the facts that tell which of two clusters has which writes.
 func (r *rivals) profile(ctx context.Context) profile {
 	p := r.node.profile()
-	p.Recovery = seat.LoadRecovery(r.node.dir)
+	p.Recovery = memberfile.LoadRecovery(r.node.dir)
 	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // an answer must not wait for the data to reopen
 	defer cancel()
 	if st, err := r.node.server.Serving(ctx); err == nil {
@@ -99,7 +99,7 @@ func (r *rivals) spares(call context.Context) bool {
 func (r *rivals) recordSpared(own, caller profile) {
 	r.claiming.Lock()
 	defer r.claiming.Unlock()
-	recovery := seat.LoadRecovery(r.node.dir)
+	recovery := memberfile.LoadRecovery(r.node.dir)
 	if recovery == nil || slices.Contains(recovery.Spared, caller.ID) {
 		return
 	}
@@ -108,7 +108,7 @@ func (r *rivals) recordSpared(own, caller profile) {
 	}
 	r.node.log.Errorf("the cluster from which this node was recovered still serves, so there are two. %s %s",
 		clusterspec.Writes(own.side(), caller.side()), chooseSide)
-	if err := seat.SaveRecovery(r.node.dir, *recovery); err != nil {
+	if err := memberfile.SaveRecovery(r.node.dir, *recovery); err != nil {
 		r.node.log.WithError(err).Warn("cannot record the members of the old cluster; trying again")
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -33,9 +33,9 @@ func newStoppedTrio(t *testing.T) (a, b, c *machine) {
 	return all[0], all[1], all[2]
 }
 
-func (m *machine) request() *seat.Request {
+func (m *machine) request() *memberfile.Request {
 	m.t.Helper()
-	r, err := seat.NewRequest(m.cfg.DataDir)
+	r, err := memberfile.NewRequest(m.cfg.DataDir)
 	testaid.Must(m.t, err)
 	return r
 }
@@ -73,7 +73,7 @@ func TestMistakenRecovery(t *testing.T) {
 	const writes = `has \d+ writes? since then that .* has \d+ writes? after that revision`
 	a.shows("has found another cluster", writes, "--rejoin")
 	b.shows("has found another cluster", writes)
-	testaid.Eventually(t, "the old nodes are known", func() bool { return len(seat.LoadRecovery(a.cfg.DataDir).Spared) > 0 })
+	testaid.Eventually(t, "the old nodes are known", func() bool { return len(memberfile.LoadRecovery(a.cfg.DataDir).Spared) > 0 })
 	b.halt()
 	c.start()
 	b.start().serves().put("after a reboot")
@@ -122,7 +122,7 @@ func TestInterruptedRecovery(t *testing.T) {
 	a, b, c := newStoppedTrio(t)
 	a.request().End() // as after kill -9 or a reboot
 	oneCluster("k", a.start(), b.start(), c.start())
-	if state := seat.RequestIn(a.cfg.DataDir); state != seat.NoRequest {
+	if state := memberfile.RequestIn(a.cfg.DataDir); state != memberfile.NoRequest {
 		t.Errorf("the request's state is %d", state)
 	}
 
@@ -131,7 +131,7 @@ func TestInterruptedRecovery(t *testing.T) {
 	}
 	a.startAlone().put("restored")
 	a.halt()
-	testaid.Must(t, seat.Appoint(a.cfg.DataDir))
+	testaid.Must(t, memberfile.Appoint(a.cfg.DataDir))
 	a.request().End()
 	a.start().refuses("the recovery was interrupted")
 	oneCluster("restored", a.recover())

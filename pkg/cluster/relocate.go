@@ -29,7 +29,7 @@ type detours map[uint64][]string
 // relocator knows where this node reaches the members, and whether the node itself has moved.
 type relocator struct {
 	node      *Node
-	seated    atomic.Bool              // the data directory is not a copy; see package seat
+	seated    atomic.Bool              // the data directory is not a copy; see package memberfile
 	movedFrom atomic.Pointer[[]string] // this member's peer URLs at the start, if it was not found there
 
 	mu      sync.Mutex

@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -63,7 +63,7 @@ type rejoiner struct{ *Node }
 
 // prepare empties the data directory of such a node, and reports whether it has done so.
 func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
-	former := seat.Load(r.dir).Former
+	former := memberfile.Load(r.dir).Former
 	switch {
 	case !r.set.automatic || r.set.ForceNewCluster:
 		return false, nil
@@ -86,7 +86,7 @@ func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
 	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
 		return false, err
 	}
-	if err := seat.Return(r.dir, r.set.identity.Node); err != nil {
+	if err := memberfile.Return(r.dir, r.set.identity.Node); err != nil {
 		return false, err
 	}
 	evidence := fmt.Sprintf("this node was removed while it was down, because its Node %s was deleted: it joins again", node)
@@ -109,7 +109,7 @@ func (r rejoiner) awaitReason(ctx context.Context) (node string, _ error) {
 
 func (r rejoiner) askReason(ctx context.Context) (string, error) {
 	id := r.set.identity
-	targets := addresses(slices.Concat(r.set.Join, seat.Load(r.dir).PeerURLs))
+	targets := addresses(slices.Concat(r.set.Join, memberfile.Load(r.dir).PeerURLs))
 	err := errors.New("no member that has a leader answers")
 	for _, p := range sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: id.Cluster}).nodes() {
 		if !p.serves() {
@@ -159,7 +159,7 @@ func (r rejoiner) setAside() error {
 
 // join is findCluster for a node that has set its data aside. Whatever its settings say, it only joins.
 func (r rejoiner) join(ctx context.Context) error {
-	stored := seat.Load(r.dir)
+	stored := memberfile.Load(r.dir)
 	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: r.self.PeerURLs, Backup: backupNone, Former: stored.Former}}
 	defer r.serveNewcomer(c)()
 	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}

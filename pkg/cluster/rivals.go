@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -107,7 +107,7 @@ func (r *rivals) refuseStranger(ctx context.Context, method string, failed func(
 
 // outranks reports whether this node was restored in place of the caller's cluster, which does not serve.
 func (r *rivals) outranks(call context.Context) bool {
-	if !seat.Load(r.node.dir).Founder {
+	if !memberfile.Load(r.node.dir).Founder {
 		return false
 	}
 	callers := r.node.survey(call, raftpeer.CallerAddresses(call), introduction(r.profile(call))).members
@@ -212,7 +212,7 @@ func (r *rivals) watch(ctx context.Context) error {
 			if !r.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
 				pause = rareRivalPause
 			}
-		case r.alwaysAlone() && !seat.Load(n.dir).Founder && (!n.set.mayFound() || r.unwritten(ctx)):
+		case r.alwaysAlone() && !memberfile.Load(n.dir).Founder && (!n.set.mayFound() || r.unwritten(ctx)):
 			return fmt.Errorf("%w (this node is a cluster of one, and %s belongs to another)", errOwnData(n.dir), found[at])
 		case r.found.Swap(&found[at]) == nil:
 			n.log.Errorf("--join leads to %s, which belongs to another cluster; this node stays in its own: correct --join, or stop the wrong cluster", found[at])

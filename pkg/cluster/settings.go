@@ -32,7 +32,7 @@ type settings struct {
 
 	automatic  bool // the node manages its own membership: it has --join, or a token and no list of nodes
 	forAnyNode bool // the settings name no address of this machine, so a copy of them is meant to add a node
-	requested  bool // ForceNewCluster comes from a seat.Request
+	requested  bool // ForceNewCluster comes from a memberfile.Request
 	hostNamed  bool // the name is the host's, by default
 }
 

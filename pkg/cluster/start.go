@@ -13,8 +13,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -58,7 +58,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
 	}
-	if set.known && seat.RequestIn(dir) == seat.Requested {
+	if set.known && memberfile.RequestIn(dir) == memberfile.Requested {
 		set.ForceNewCluster, set.requested = true, true
 	}
 	n := &Node{

@@ -44,7 +44,7 @@ type profile struct {
 	// Of a node without a cluster.
 	HasData  bool   `json:"hasData,omitempty"`
 	Founding bool   `json:"founding,omitempty"`
-	Former   uint64 `json:"former,omitempty"` // see seat.Seat
+	Former   uint64 `json:"former,omitempty"` // see memberfile.Seat
 
 	Backup     backupState `json:"backup,omitempty"`
 	BackupTime int64       `json:"backupTime,omitempty"` // of backupFound, in Unix milliseconds

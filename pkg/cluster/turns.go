@@ -7,13 +7,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/turn"
+	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 )
 
 const turnService = "keelson.turn.v1.Turn"
 
 func (n *Node) serveTurns(s grpc.ServiceRegistrar) {
-	raftpeer.Serve(s, turnService, raftpeer.Method("State", func(context.Context, struct{}) (turn.State, error) {
+	raftpeer.Serve(s, turnService, raftpeer.Method("State", func(context.Context, struct{}) (snapshotlock.State, error) {
 		return n.turns.State(), nil
 	}))
 }
@@ -24,10 +24,10 @@ func (n *Node) SnapshotTurn(ctx context.Context, limit time.Duration) (release f
 	return n.turns.Take(ctx, limit, n.turnPeers)
 }
 
-func (n *Node) turnPeers() (peers []turn.Peer) {
+func (n *Node) turnPeers() (peers []snapshotlock.Peer) {
 	for _, m := range without(n.newest().Members().Members, n.id.Node) {
 		if conn := n.peers.ControlConn(m.ID); conn != nil {
-			peers = append(peers, turn.Peer{ID: m.ID, Ask: func(ctx context.Context) (s turn.State, err error) {
+			peers = append(peers, snapshotlock.Peer{ID: m.ID, Ask: func(ctx context.Context) (s snapshotlock.State, err error) {
 				err = raftpeer.Invoke(ctx, conn, "/"+turnService+"/State", struct{}{}, &s)
 				return s, err
 			}})

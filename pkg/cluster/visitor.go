@@ -10,7 +10,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -34,8 +34,8 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 		return view, err
 	}
 	stored := n.readStored(&view)
-	stored.Recovery = seat.LoadRecovery(v.Dir)
-	seen := sight(ctx, n, append(addresses(slices.Concat(own, peerURLs, seat.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
+	stored.Recovery = memberfile.LoadRecovery(v.Dir)
+	seen := sight(ctx, n, append(addresses(slices.Concat(own, peerURLs, memberfile.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
 	seen.describe(&view, stored, own)
 	seen.describeSides(&view, stored, own)
 	for _, d := range seen {

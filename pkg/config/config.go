@@ -1,6 +1,6 @@
 // Package config reads the server's settings. In order of precedence they come from flags,
 // KEELSON_* variables, etcd's ETCD_* variables, a YAML file, a preset and the defaults. As in etcd,
-// ETCD_* variables are ignored if there is a file. The file includes its generated settings; see internal/base/generated.
+// ETCD_* variables are ignored if there is a file. The file includes its generated settings; see internal/settings/generated.
 //
 // The flags are the only list of settings. A variable is the flag's name in
 // capitals with underscores and a prefix; a key of the file is the flag's

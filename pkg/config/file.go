@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -22,7 +22,7 @@ func checkLost(ctx context.Context, dir string) error {
 		return err
 	}
 	path := filepath.Join(dir, sqlite.FileName)
-	if seat.Load(dir).Former != 0 { // the node has set its database aside, and gets the leader's
+	if memberfile.Load(dir).Former != 0 { // the node has set its database aside, and gets the leader's
 		return nil
 	}
 	if layout.Lacks(dir, layout.Database) {

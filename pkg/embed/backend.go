@@ -9,9 +9,9 @@ import (
 	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/backup/purger"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
+	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"

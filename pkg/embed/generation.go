@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/backup/purger"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"

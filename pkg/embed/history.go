@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -43,7 +43,7 @@ func (c clock) Now() time.Time {
 // A leftover flag is ignored.
 func (b *backend) aboutToForce() bool {
 	dir := b.set.place.Directory()
-	requested := dir != "" && seat.RequestIn(dir) == seat.Requested && drivers.IsNode(dir)
+	requested := dir != "" && memberfile.RequestIn(dir) == memberfile.Requested && drivers.IsNode(dir)
 	return requested || b.set.Cluster.ForceNewCluster && !layout.Inspect(dir).ForceUsed
 }
 

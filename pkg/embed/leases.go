@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )

@@ -3,7 +3,7 @@ package embed
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/internal/backup/purger"
+	"github.com/keelson-io/keelson/internal/purge/purger"
 )
 
 func (b *backend) newPurgeServer() *purger.Server {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 )
 
 // checkpointInterval is how often changed deadlines are shared with other lessors.

@@ -13,19 +13,19 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
-// This file connects a node's loop to the monitor of package fitness, which has the rules.
+// This file connects a node's loop to the monitor of package slowleader, which has the rules.
 
 var errCannotVote = errors.New("the witness cannot vote for this node")
 
 // watchProgress is called by the loop once in a tick.
 func (n *node) watchProgress() {
 	now, s := n.now(), n.raw.BasicStatus()
-	v := fitness.View{Election: n.election, Self: s.ID, Leader: s.Lead, Voters: n.voters(), Synced: n.disk.lastSynced().Index}
+	v := slowleader.View{Election: n.election, Self: s.ID, Leader: s.Lead, Voters: n.voters(), Synced: n.disk.lastSynced().Index}
 	v.Overtaken = s.GetCommit() > v.Synced
 	if link := n.witness.link.Load(); link != nil { // the witness acknowledges nothing that this node lacks
 		v.Witness, v.Overtaken = link.ID, n.witnessView().Match > v.Synced
@@ -59,7 +59,7 @@ func (n *node) challenge() {
 		"expected": verdict.Offer.Round(time.Millisecond).String(),
 	})
 	n.actions.Took(jobs.SlowLeader, log, fmt.Sprintf("the leader holds up writes, because of %s: this node takes over", verdict.Cause))
-	n.vitals.takeover.Store(&fitness.Takeover{From: s.Lead, Term: s.GetTerm() + 1, Cause: verdict.Cause, At: n.now()})
+	n.vitals.takeover.Store(&slowleader.Takeover{From: s.Lead, Term: s.GetTerm() + 1, Cause: verdict.Cause, At: n.now()})
 	if link := n.witness.link.Load(); link != nil {
 		link.proxy.Gone(s.Lead)
 	}
@@ -97,7 +97,7 @@ func (n *node) serveProbes(ctx context.Context) error {
 		}
 		for _, p := range n.probes.take() {
 			running.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, fitness.StallElections*n.election)
+				ctx, cancel := context.WithTimeout(ctx, slowleader.StallElections*n.election)
 				defer cancel()
 				report, err := n.probe(ctx, p)
 				n.answerProbe(p, report, err)
@@ -106,7 +106,7 @@ func (n *node) serveProbes(ctx context.Context) error {
 	}
 }
 
-func (n *node) probe(ctx context.Context, p fitness.Probe) (*fitness.Report, error) {
+func (n *node) probe(ctx context.Context, p slowleader.Probe) (*slowleader.Report, error) {
 	if link := n.witness.link.Load(); link != nil && link.ID == p.To {
 		return nil, n.probeWitness(ctx, link)
 	}
@@ -129,7 +129,7 @@ func (n *node) probeWitness(ctx context.Context, link *witnessLink) error {
 }
 
 // answerProbe hands the result of a probe to the monitor.
-func (n *node) answerProbe(p fitness.Probe, report *fitness.Report, err error) {
+func (n *node) answerProbe(p slowleader.Probe, report *slowleader.Report, err error) {
 	n.inputs.put(func(*raft.RawNode) {
 		if err != nil {
 			n.monitor.Failed(n.now(), p)

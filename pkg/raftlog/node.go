@@ -17,9 +17,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/latency"
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -52,7 +52,7 @@ type node struct {
 	inputs  *mailbox[func(*raft.RawNode)]
 	appends *mailbox[*raftpb.Message]
 	applies *mailbox[*raftpb.Message]
-	probes  *mailbox[fitness.Probe]
+	probes  *mailbox[slowleader.Probe]
 
 	apply     func(context.Context, []*raftpb.Entry) error // by the apply goroutine
 	onRead    func(request, index uint64)                  // does not block
@@ -76,7 +76,7 @@ type node struct {
 	unasked  []byte                 // see askRaft
 	campaign campaign               // see hurry
 	farewell *farewell              // see leave
-	monitor  *fitness.Monitor       // see watchProgress
+	monitor  *slowleader.Monitor    // see watchProgress
 	appended map[uint64]appendStart // see trimRepeat
 	halted   error                  // ends the loop
 
@@ -101,10 +101,10 @@ func newNode(d *disk, opt Options) (*node, error) {
 		inputs:    newMailbox[func(*raft.RawNode)](),
 		appends:   newMailbox[*raftpb.Message](),
 		applies:   newMailbox[*raftpb.Message](),
-		probes:    newMailbox[fitness.Probe](),
+		probes:    newMailbox[slowleader.Probe](),
 		now:       time.Now,
 		onSync:    opt.OnSync,
-		monitor:   fitness.NewMonitor(opt.HeartbeatInterval),
+		monitor:   slowleader.NewMonitor(opt.HeartbeatInterval),
 		appended:  map[uint64]appendStart{},
 		changes:   newProgress(0),
 		logger:    opt.Logger,
@@ -132,8 +132,8 @@ func newNode(d *disk, opt Options) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.vitals.syncs.Window = fitness.WindowElections * n.election
-	n.vitals.view.Store(&fitness.View{})
+	n.vitals.syncs.Window = slowleader.WindowElections * n.election
+	n.vitals.view.Store(&slowleader.View{})
 	n.publish()
 	n.useWitness(d.members.Witness)
 	return n, nil
@@ -469,7 +469,7 @@ func (n *node) publish() {
 	}
 	old := n.status.Swap(now)
 	if old == nil || *old != *now {
-		n.vitals.writes = &writeMeter{Meter: latency.Meter{Window: fitness.WindowElections * n.election}}
+		n.vitals.writes = &writeMeter{Meter: latency.Meter{Window: slowleader.WindowElections * n.election}}
 		n.changes.advance(0)
 	}
 	if old == nil || old.Leader == now.Leader {

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -99,7 +99,7 @@ type localNode struct{ *Log }
 func (n localNode) LeaderGone(id uint64)     { n.leaderGone(id) }
 func (n localNode) RefusedBy(id uint64) bool { return n.refusedBy(id) }
 
-func (n localNode) Report() *fitness.Report { return new(n.node.vitals.view.Load().Reports[n.id]) }
+func (n localNode) Report() *slowleader.Report { return new(n.node.vitals.view.Load().Reports[n.id]) }
 
 // Leader returns the node whose exit matters. Beside a witness that is the peer, whichever leads.
 func (n localNode) Leader() uint64 {

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
 // link is the way from one host to another.
@@ -221,16 +221,16 @@ func (w *world) carry(from, to *host, c *connection, size int, arrive, lost func
 }
 
 // probe stands in for node.serveProbes.
-func (h *host) probe(p fitness.Probe) {
+func (h *host) probe(p slowleader.Probe) {
 	w, n, asker, answered := h.w, h.log.node, h.process, false
-	answer := func(report *fitness.Report, err error) {
+	answer := func(report *slowleader.Report, err error) {
 		if !answered && asker.log != nil {
 			answered = true
 			h.do(func() { n.answerProbe(p, report, err) })
 		}
 	}
 	lost := func() { answer(nil, context.DeadlineExceeded) }
-	w.after(fitness.StallElections*n.election, lost)
+	w.after(slowleader.StallElections*n.election, lost)
 	if p.Bytes > 0 {
 		w.logf("%d->%d trial of %d bytes: %+v", h.id, p.To, p.Bytes, n.monitor.View().Judge())
 	}
@@ -241,6 +241,6 @@ func (h *host) probe(p fitness.Probe) {
 	to, link := w.hosts[p.To-1], w.link(h.id, p.To)
 	w.carry(h, to, &link.entries, 50+p.Bytes, func() {
 		report := localNode{to.log}.Report()
-		w.carry(to, h, &link.answers, 250+min(p.Bytes, fitness.TrialBytes), func() { answer(report, nil) }, lost)
+		w.carry(to, h, &link.answers, 250+min(p.Bytes, slowleader.TrialBytes), func() { answer(report, nil) }, lost)
 	}, lost)
 }

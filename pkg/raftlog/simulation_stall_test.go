@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
 // TestHangingDisk: writes continue without a leader whose disk hangs. If they could not, it stays.
@@ -35,7 +35,7 @@ func TestHangingDisk(t *testing.T) {
 				w.healed, w.withoutProbes = true, c.withoutProbes
 				w.found()
 				w.progress()
-				leader, end := w.anyHost(true), w.now+4*fitness.StallElections*simElection
+				leader, end := w.anyHost(true), w.now+4*slowleader.StallElections*simElection
 				term := leader.log.Status().Term
 				for i := range c.hanging {
 					w.hosts[(int(leader.id)-1+i)%c.size].disk.stalled = end
@@ -88,7 +88,7 @@ func TestHangingRead(t *testing.T) {
 	mustPlay(t, func(w *world, a, b *host) {
 		a.log.node.vitals.values.Begin(a.log.node.now())
 		w.wait(3 * simElection)
-		if takeover := b.log.Vitals().Takeover; takeover == nil || takeover.From != a.id || takeover.Cause != fitness.SlowDisk {
+		if takeover := b.log.Vitals().Takeover; takeover == nil || takeover.From != a.id || takeover.Cause != slowleader.SlowDisk {
 			w.failf("the takeover is %+v", takeover)
 		}
 	})
@@ -136,7 +136,7 @@ func TestSlowLeaderSwitch(t *testing.T) {
 			w.actions, _ = jobs.NewActions([]string{c.disabled})
 			w.found()
 			w.progress()
-			leader, stall := w.anyHost(true), 4*fitness.StallElections*simElection
+			leader, stall := w.anyHost(true), 4*slowleader.StallElections*simElection
 			leader.disk.stalled = w.now + stall
 			w.wait(stall - simTick)
 			moved, recorded := leader.state != raft.StateLeader, len(w.actions.Latest()) > 0

@@ -9,16 +9,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/base/latency"
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
 // vitals are a node's measurements of itself.
 type vitals struct {
-	syncs    latency.Meter                    // writes of the WAL
-	values   latency.Meter                    // reads of the database, for which a write may wait
-	hangs    atomic.Bool                      // a write to the database
-	takeover atomic.Pointer[fitness.Takeover] // the last one that this node has tried
-	view     atomic.Pointer[fitness.View]     // of the last tick
+	syncs    latency.Meter                       // writes of the WAL
+	values   latency.Meter                       // reads of the database, for which a write may wait
+	hangs    atomic.Bool                         // a write to the database
+	takeover atomic.Pointer[slowleader.Takeover] // the last one that this node has tried
+	view     atomic.Pointer[slowleader.View]     // of the last tick
 
 	// These belong to the loop.
 	hang   hang
@@ -73,20 +73,20 @@ func (h *hang) tick(write uint64, election int) bool {
 }
 
 // measure returns the node's report. The loop calls it once in a tick.
-func (n *node) measure(now time.Time) fitness.Report {
+func (n *node) measure(now time.Time) slowleader.Report {
 	v, s := &n.vitals, n.raw.BasicStatus()
 	v.hangs.Store(v.hang.tick(n.writing(), int(n.election/n.tick)))
-	r := fitness.Report{
+	r := slowleader.Report{
 		Term: s.GetTerm(), Committed: s.GetCommit(),
 		Disk: v.syncs.Read(now), Write: v.writes.Read(now), Load: slices.Max(v.writes.sizes[:]),
 	}
 	// A list may read for a while on a healthy disk.
 	r.Disk.Age = max(r.Disk.Age, v.values.Read(now).Age-n.election/2)
 	if v.hangs.Load() || n.receiving() {
-		r.Disk.Age = fitness.Never
+		r.Disk.Age = slowleader.Never
 	}
 	if n.stuck() { // it must not lead, but pkg/cluster moves the leadership off a full disk
-		r.Disk.Peak = fitness.Never
+		r.Disk.Peak = slowleader.Never
 	}
 	if link := n.witness.link.Load(); link != nil {
 		r.Pinned = link.proxy.Alone()
@@ -95,10 +95,10 @@ func (n *node) measure(now time.Time) fitness.Report {
 }
 
 // Vitals returns the node's measurements of its disk, its pending writes and its links.
-func (l *Log) Vitals() fitness.Vitals {
+func (l *Log) Vitals() slowleader.Vitals {
 	view := l.node.vitals.view.Load()
 	r := view.Reports[l.id]
-	v := fitness.Vitals{
+	v := slowleader.Vitals{
 		Disk: l.node.vitals.syncs.Read(l.node.now()), Write: r.Write, Links: r.Links, Lossy: view.Lossy, Successors: view.Successors(),
 		Flowing: view.Flowing(), LeaderCommitted: view.Reports[view.Leader].Committed,
 		ReceivedBytes: l.snapshots.received.Load(), SnapshotBytes: l.snapshots.expected.Load(),
@@ -111,7 +111,7 @@ func (l *Log) Vitals() fitness.Vitals {
 
 // Stalled reports whether a write to the Raft log or the database hangs, although the disk has space.
 func (l *Log) Stalled() bool {
-	logHangs := l.Vitals().Disk.Age >= fitness.StallElections*l.node.election && !l.stuck()
+	logHangs := l.Vitals().Disk.Age >= slowleader.StallElections*l.node.election && !l.stuck()
 	return logHangs || l.node.vitals.hangs.Load()
 }
 

@@ -58,9 +58,9 @@ var wallClock = map[string]string{
 	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
 	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",
 
-	"../internal/backup/purger/purger.go:Local": "the type ledger.Local, which is no time",
-	"../internal/backup/purger/ledger.go:Local": "the same",
-	"../internal/backup/purger/ledger.go:Unix":  "whether data is older than a purge, by stored times; no deadline depends on it",
+	"../internal/purge/purger/purger.go:Local": "the type ledger.Local, which is no time",
+	"../internal/purge/purger/ledger.go:Local": "the same",
+	"../internal/purge/purger/ledger.go:Unix":  "whether data is older than a purge, by stored times; no deadline depends on it",
 }
 
 // TestNoWallClock checks that the list is complete.
@@ -69,7 +69,7 @@ func TestNoWallClock(t *testing.T) {
 	root := filepath.Join("..", "..", "pkg")
 	for _, dir := range []string{
 		"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind",
-		"../internal/cluster/raftpeer", "../internal/backup/purger",
+		"../internal/cluster/raftpeer", "../internal/purge/purger",
 	} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil || len(files) == 0 {

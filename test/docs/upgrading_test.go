@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"

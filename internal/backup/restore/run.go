@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -156,10 +156,10 @@ func (j *Job) record(ctx context.Context) (withdraw func()) {
 func (j *Job) markDirectory(ctx context.Context, revision int64) error {
 	dir := j.To.Directory()
 	if dir != "" && (j.Founder || !layout.Lacks(dir, layout.Seat)) {
-		if err := seat.Appoint(dir); err != nil {
+		if err := memberfile.Appoint(dir); err != nil {
 			return err
 		}
-		if err := seat.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: revision, To: j.Result.Revision}); err != nil {
+		if err := memberfile.SaveRecovery(dir, clusterspec.Recovery{Time: time.Now(), From: revision, To: j.Result.Revision}); err != nil {
 			return err
 		}
 	}

@@ -46,7 +46,7 @@ var twins = map[Job]string{
 	FullLeader:       "test/cluster TestFullLeaderStays",                           // all disks are full
 	DamagedLeader:    "pkg/cluster TestDamagedLeaderSwitch",                        // the damage is on a follower
 	StoppingLeader:   "pkg/cluster TestClusterStopsWithoutMajority",                // nobody can take over
-	StuckDuties:      "internal/cluster/duty TestHandovers",                        // the work fails on all servers
+	StuckDuties:      "internal/lessor/duty TestHandovers",                        // the work fails on all servers
 	PromoteLearner:   "pkg/cluster TestClusterGrows",                               // an operator has added the learner
 	ReplaceMember:    "pkg/cluster TestJoinChecksAddress",                          // the member is still running
 	NewAddress:       "pkg/cluster TestCopiedAndMovedNode",                         // a copy of the member answers
@@ -64,7 +64,7 @@ var twins = map[Job]string{
 	Backfill:         "pkg/archive TestBackfillKeepsPurges",                        // the missing versions were purged
 	Purge:            "internal/cli/inspect TestMirroredPurge",                     // the record is another cluster's
 	LeaseExpiry:      "pkg/lease TestOnlyTheClockExpires",                          // the wall clock jumps
-	LeaseClaim:       "internal/cluster/deadlines TestSharedGrace",                 // the database was away
+	LeaseClaim:       "internal/lessor/deadlines TestSharedGrace",                 // the database was away
 	DiskSpace:        "pkg/space TestAlarm",                                        // the space comes back
 	QuotaAlarm:       "internal/cli/status TestStatusOfQuotaAndAlarms",             // somebody else has raised the alarm
 	CorruptCheck:     "pkg/cluster TestClusterUncompared",                          // a node does not answer

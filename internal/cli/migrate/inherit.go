@@ -1,10 +1,10 @@
 package migrate
 
 import (
-	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 

@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -50,7 +50,7 @@ func TestGrow(t *testing.T) {
 	first.Signal(syscall.SIGTERM)
 	first.Ends()
 	enlist("a")
-	testaid.Must(t, seat.MakeFirst(at("a")))
+	testaid.Must(t, memberfile.MakeFirst(at("a")))
 	start("a").Says(clitest.Ready)
 	second.Says("starting again with them")
 	second.Says(clitest.Ready)

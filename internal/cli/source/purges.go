@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 

@@ -13,11 +13,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"

@@ -7,11 +7,11 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
-	"github.com/keelson-io/keelson/internal/cluster/duty"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 

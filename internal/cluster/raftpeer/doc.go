@@ -18,8 +18,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
 // ErrStuck means that a node cannot proceed until its disk has free space.
@@ -42,7 +42,7 @@ type Raft interface {
 	End() LogEnd
 	Leader() uint64
 	LeaderGone(id uint64) // the leader's process has exited
-	Report() *fitness.Report
+	Report() *slowleader.Report
 }
 
 // Snapshots produces and installs snapshots. ReadSnapshot may return ErrStuck.

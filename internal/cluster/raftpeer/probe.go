@@ -9,12 +9,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/keelson-io/keelson/internal/cluster/fitness"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
 // Probe asks a peer for its report, on the connection for entries. A probe is a ping that is not
 // empty. An older version answers it like any ping, and the report is then nil.
-func Probe(ctx context.Context, ps *Peers, probe fitness.Probe) (*fitness.Report, error) {
+func Probe(ctx context.Context, ps *Peers, probe slowleader.Probe) (*slowleader.Report, error) {
 	conn := ps.Conn(probe.To)
 	if conn == nil {
 		return nil, fmt.Errorf("node %x has no address", probe.To)
@@ -24,7 +24,7 @@ func Probe(ctx context.Context, ps *Peers, probe fitness.Probe) (*fitness.Report
 	if err != nil || len(answer.Value) <= 1 {
 		return nil, err
 	}
-	report := new(fitness.Report)
+	report := new(slowleader.Report)
 	return report, json.Unmarshal(answer.Value, report)
 }
 
@@ -34,7 +34,7 @@ func (ps *Peers) answerProbe(ctx context.Context, node Raft, size int) ([]byte, 
 		return nil, err
 	}
 	report, err := json.Marshal(node.Report())
-	return append(report, bytes.Repeat([]byte{' '}, min(size, fitness.TrialBytes))...), err
+	return append(report, bytes.Repeat([]byte{' '}, min(size, slowleader.TrialBytes))...), err
 }
 
 // ControlConn is Conn for a small call that must not wait behind entries or a snapshot.

@@ -13,8 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 )
 
 // stopSkew is how much longer another kubelet may need to stop its pods. A peer that runs etcd after that has given up.

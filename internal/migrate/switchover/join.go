@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -45,8 +45,8 @@ type Join struct {
 
 	network network
 	peers   Peers
-	asked   time.Time     // when checkLife last ended
-	request *seat.Request // of a running recovery
+	asked   time.Time           // when checkLife last ended
+	request *memberfile.Request // of a running recovery
 }
 
 // NewJoin inspects the machine and the cluster, and changes nothing.
@@ -148,7 +148,7 @@ func (j *Join) observe(ctx context.Context) (err error) {
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return j.network.local(ctx, url) == j.OwnURL }) {
 		j.Own.PeerURLs = []string{j.OwnURL} // the list may have a name for it
 	}
-	j.seated = seat.IsHere(j.DataDir)
+	j.seated = memberfile.IsHere(j.DataDir)
 	j.hasData = j.isNode() || j.Damage != nil
 	if !j.hasData && !j.Empty {
 		revision, err := j.Revision(ctx)
@@ -214,7 +214,7 @@ func (j *Join) joinURLs(ctx context.Context) []string {
 		urls = slices.Clone(j.Node.Join)
 	}
 	if j.recovers() { // so that the node notices if the old cluster returns
-		urls = slices.Concat(urls, j.Node.Join, seat.Load(j.DataDir).PeerURLs)
+		urls = slices.Concat(urls, j.Node.Join, memberfile.Load(j.DataDir).PeerURLs)
 		for _, m := range j.Known {
 			if m.ID != j.Own.ID {
 				urls = append(urls, m.PeerURLs...)

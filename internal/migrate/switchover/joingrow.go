@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -21,7 +21,7 @@ func (j *Join) grows() bool { return j.Job == JobFound && j.hasData }
 func (j *Join) planFound() {
 	start := "enable keelson, and start it at " + j.OwnURL
 	if j.grows() {
-		j.add("make the data in "+j.DataDir+" that of the cluster", func(context.Context) error { return seat.MakeFirst(j.DataDir) })
+		j.add("make the data in "+j.DataDir+" that of the cluster", func(context.Context) error { return memberfile.MakeFirst(j.DataDir) })
 		j.add(start, j.startFirst)
 		return
 	}

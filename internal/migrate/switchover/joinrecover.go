@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/printable"
@@ -34,12 +34,12 @@ func (j *Join) planRequest() {
 			return err
 		}
 		if !j.recovers() {
-			return seat.DropRequest(j.DataDir)
+			return memberfile.DropRequest(j.DataDir)
 		}
 		if err := restore.MakeDirectory(j.DataDir, j.User); err != nil {
 			return err
 		}
-		j.request, err = seat.NewRequest(j.DataDir)
+		j.request, err = memberfile.NewRequest(j.DataDir)
 		return err
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
-	"github.com/keelson-io/keelson/internal/base/generated"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/seat"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -54,7 +54,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		j.add(text, func(context.Context) error { return j.generate(settings) })
 	}
 	if takesSeat {
-		j.add("record that "+label(j.Own)+" has moved to this machine", func(context.Context) error { return seat.Take(j.DataDir, nil) })
+		j.add("record that "+label(j.Own)+" has moved to this machine", func(context.Context) error { return memberfile.Take(j.DataDir, nil) })
 	}
 	if claimed := filepath.Join(j.DataDir, layout.Claimed); j.Job != JobAdd && exists(claimed) {
 		if !j.Recover {
@@ -81,7 +81,7 @@ func (j *Join) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 			return err
 		}
 	case JobResume:
-		j.add("start the cluster again from the data in "+j.DataDir, func(context.Context) error { return seat.Appoint(j.DataDir) })
+		j.add("start the cluster again from the data in "+j.DataDir, func(context.Context) error { return memberfile.Appoint(j.DataDir) })
 	case JobKeep:
 		if j.hasMoved() {
 			j.Notes = append(j.Notes, "Kubernetes' own certificates and manifests may name the old address: this command leaves them alone.")

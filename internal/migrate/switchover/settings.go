@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/keelson-io/keelson/internal/base/generated"
+	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 

@@ -12,9 +12,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 

@@ -24,7 +24,7 @@ const (
 	NodeMarker = "cluster-node"        // see Marker
 	BackupID   = "snapshot-id"         // tells this server's backups from those of others
 	Lineage    = "lineage"             // where the data comes from: see package lineage
-	Recovery   = "recovery"            // where a node's data has left its old cluster: see package seat
+	Recovery   = "recovery"            // where a node's data has left its old cluster: see package memberfile
 	Purges     = "purges"              // the purges of the data: see package ledger
 	Repair     = "repair.partial"      // the copies of a running repair
 	Crashes    = "crashes"             // counts short runs until a clean stop; overwritten in place: see startup.Run
@@ -38,7 +38,7 @@ const (
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
 	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated
-	Recovering     = "recovering"             // keelson join --recover has not finished: see seat.Request
+	Recovering     = "recovering"             // keelson join --recover has not finished: see memberfile.Request
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair

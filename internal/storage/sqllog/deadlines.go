@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

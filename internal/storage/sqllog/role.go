@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/duty"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 

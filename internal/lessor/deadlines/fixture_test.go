@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/lease"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 )
 
 // exchangeTimeout limits the wait for another node, and for this server's ledger.

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 )
 
 // cluster stands in for Raft: the test decides who leads.

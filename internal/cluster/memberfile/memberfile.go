@@ -1,8 +1,8 @@
-// Package seat records on which machine a node has been a member, and where the members were.
+// Package memberfile records on which machine a node has been a member, and where the members were.
 //
 // The machine tells a node with a new address from a copy of its disk. The addresses outlast a restore,
 // so the nodes find each other again even if their settings name only machines that have been replaced.
-package seat
+package memberfile
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-// Package fitness replaces a Raft leader that still sends heartbeats, but makes too little progress.
+// Package slowleader replaces a Raft leader that still sends heartbeats, but makes too little progress.
 //
 // There is one rule: a follower takes over if the majority without the leader would commit much
 // faster. The followers decide, because a sick leader may be unable to hand over.
@@ -17,4 +17,4 @@
 //
 // Safety does not depend on this package: Raft tolerates a campaign at any moment, and reads use
 // no leases. All limits are multiples of the election timeout.
-package fitness
+package slowleader

@@ -1,4 +1,4 @@
-// Package turn lets the nodes of a cluster make their snapshots one at a time, so that a majority always has
+// Package snapshotlock lets the nodes of a cluster make their snapshots one at a time, so that a majority always has
 // its disks to itself.
 //
 // A node announces its claim before it asks the others for theirs, so of two that claim at once, at least one
@@ -7,7 +7,7 @@
 //
 // A missing snapshot is worse than two at once. So a node that is down, hangs, or runs a release without turns
 // does not hold up the others.
-package turn
+package snapshotlock
 
 import (
 	"context"

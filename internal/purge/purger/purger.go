@@ -18,11 +18,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/copies"
-	"github.com/keelson-io/keelson/internal/backup/ledger"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
