@@ -157,7 +157,7 @@ kubernetes-table: ## regenerate the table of Kubernetes' kinds
 
 .PHONY: reference
 reference: ## generate the manual's lists of settings, status codes, automatic actions and metrics from the code
-	go test ./pkg/cmd ./internal/health ./internal/base/jobs -run '^TestReference$$' -update
+	go test ./pkg/cmd ./internal/health ./internal/automatic -run '^TestReference$$' -update
 	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
 
 .PHONY: transcripts

@@ -48,7 +48,7 @@ func TestNoAdviceInLowLayers(t *testing.T) {
 	t.Chdir("..")
 	names := regexp.MustCompile(`--[a-z]{3}|docs/|keelson (check|export|import|kine|member|repair|status|snapshot [a-z]+)\b`)
 	stored := regexp.MustCompile(`keelson repair was interrupted|keelson export brings it`) // the content of marker files
-	exempt := regexp.MustCompile(`test/|testaid/|_test.go|/remedy/|/runbook/|jobs/table.go` +
+	exempt := regexp.MustCompile(`test/|testaid/|_test.go|/remedy/|/runbook/|automatic/table.go` +
 		`|driver/cluster.go|auth/jwt.go|agekey/agekey.go|memory/memory.go`) // these validate the settings that they name
 	depth := pictured(t)
 	for pkg := range depth {

@@ -7,7 +7,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-// This file lists what a server does by itself, by owner. jobs.Table describes each job. A node of a cluster adds
+// This file lists what a server does by itself, by owner. automatic.Table describes each job. A node of a cluster adds
 // the list in pkg/cluster/tasks.go, and the backups have theirs in internal/backup/service.
 
 // tasks lists those that last until the shutdown.

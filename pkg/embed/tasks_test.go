@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/automatic"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -67,7 +68,7 @@ func TestEveryGoroutineHasARow(t *testing.T) {
 				return len(running[t.Name()]) == 0 && len(running[string(jobs.Write)]) > 0
 			})
 			for label := range maps.Keys(running) {
-				isJob := slices.ContainsFunc(jobs.Table, func(row jobs.Row) bool { return string(row.Job) == label })
+				isJob := slices.ContainsFunc(automatic.Table, func(row automatic.Row) bool { return string(row.Job) == label })
 				if !isJob && !strings.HasPrefix(label, "Test") {
 					t.Errorf("the job %q of %v has no row", label, running[label])
 				}

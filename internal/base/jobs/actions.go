@@ -42,7 +42,7 @@ func NewActions(disabled []string) (*Actions, error) {
 		case job == "" || job == "none":
 		case job == "all":
 			a.off = append(a.off, switchable...)
-		case slices.Contains(switchable, job):
+		case job.IsAction():
 			a.off = append(a.off, job)
 		default:
 			return nil, fmt.Errorf("%q is not an action that can be turned off: use all, or some of %s", name, Join(switchable))

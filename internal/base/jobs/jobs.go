@@ -1,4 +1,4 @@
-// Package jobs declares what a server does by itself. Table has a row for each job, owners start their goroutines as a
+// Package jobs runs what a server does by itself. Each Job has a name, owners start their goroutines as a
 // Group, and Actions is the switch and the record for the jobs that could do harm.
 //
 // Background work has no client to return an error to, so it reports each attempt to the Monitor in its context.
