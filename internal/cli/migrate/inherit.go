@@ -3,6 +3,7 @@ package migrate
 import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cluster/join"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -23,5 +24,5 @@ func LetInherit(flags *cli.DataFlags, args, environ []string) {
 		Setting:       func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
 		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
 	}
-	c.Server.Cluster.Inherit = m.Inherit
+	c.Server.Cluster.Inherit = func(peerURL string, shared map[string]string) error { return join.Inherit(m, peerURL, shared) }
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
-	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/cluster/join"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -41,7 +41,7 @@ const joinExamples = `  # Add this machine, or replace the lost cp3 with it
   keelson join`
 
 type joinOptions struct {
-	switchover.JoinRequest
+	join.Request
 	from, identity, output string
 	dryRun, yes            bool
 	timeout                time.Duration
@@ -49,12 +49,12 @@ type joinOptions struct {
 
 // joinReport is the JSON output.
 type joinReport struct {
-	Job     switchover.Job `json:"job"`
-	PeerURL string         `json:"peer_url,omitempty"`
-	Steps   []string       `json:"steps"`
-	Notes   []string       `json:"notes"`
-	Changed bool           `json:"changed"`
-	Waiting bool           `json:"waiting"`
+	Job     join.Job `json:"job"`
+	PeerURL string   `json:"peer_url,omitempty"`
+	Steps   []string `json:"steps"`
+	Notes   []string `json:"notes"`
+	Changed bool     `json:"changed"`
+	Waiting bool     `json:"waiting"`
 }
 
 // JoinCommand returns keelson join.
@@ -83,14 +83,14 @@ func JoinCommand() *cobra.Command {
 
 func (o *joinOptions) parse(args []string) (err error) {
 	for _, word := range strings.Fields(strings.ReplaceAll(strings.Join(args, " "), ",", " ")) {
-		url, err := switchover.PeerURL(word)
+		url, err := join.PeerURL(word)
 		if err != nil {
 			return config.Usagef("%s", err)
 		}
 		o.PeerURLs = append(o.PeerURLs, url)
 	}
 	if o.OwnURL != "" {
-		if o.OwnURL, err = switchover.PeerURL(o.OwnURL); err != nil {
+		if o.OwnURL, err = join.PeerURL(o.OwnURL); err != nil {
 			return config.Usagef("--address: %s", err)
 		}
 	}
@@ -154,7 +154,7 @@ func (o *joinOptions) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-func (o *joinOptions) plan(cmd *cobra.Command) (*switchover.Join, error) {
+func (o *joinOptions) plan(cmd *cobra.Command) (*join.Plan, error) {
 	service, err := installed.Find("")
 	if err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func (o *joinOptions) plan(cmd *cobra.Command) (*switchover.Join, error) {
 		return nil, err
 	}
 	ctx := waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr()))
-	return switchover.NewJoin(ctx, m, o.JoinRequest, func(tokenFile string) switchover.Peers {
+	return join.New(ctx, m, o.Request, func(tokenFile string) join.Peers {
 		return cluster.Visitor{Dir: m.DataDir, TokenFile: tokenFile}
 	})
 }
@@ -188,7 +188,7 @@ func (o *joinOptions) printPlan(cmd *cobra.Command, report joinReport) {
 	}
 }
 
-func (o *joinOptions) carryOut(cmd *cobra.Command, j *switchover.Join) error {
+func (o *joinOptions) carryOut(cmd *cobra.Command, j *join.Plan) error {
 	if !o.yes && !cli.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), "Continue?") {
 		return errors.New("nothing was changed: answer y, or add --yes")
 	}

@@ -211,7 +211,7 @@ func (p *Plan) carry(ctx context.Context) error {
 	}
 	p.Carried.Files = nil
 	if dir := p.Carried.Directory; dir != "" {
-		if err := p.makeDirectory(ctx, dir); err != nil {
+		if err := p.MakeDirectory(ctx, dir); err != nil {
 			return err
 		}
 	}
@@ -219,8 +219,9 @@ func (p *Plan) carry(ctx context.Context) error {
 	return p.generate(slices.DeleteFunc(slices.Clone(p.Carried.Settings), func(s [2]string) bool { return p.HasSetting(s[0]) }))
 }
 
-func (m *Machine) makeDirectory(ctx context.Context, dir string) error {
-	return m.exec(ctx, []string{"install", "-d", "-m", "700", "-o", m.User, m.Root + dir})
+// MakeDirectory creates a private directory for the service.
+func (m *Machine) MakeDirectory(ctx context.Context, dir string) error {
+	return m.ExecAll(ctx, []string{"install", "-d", "-m", "700", "-o", m.User, m.Root + dir})
 }
 
 // dropCarried lets a later migration start from the old datastore's settings of that time.

@@ -95,7 +95,7 @@ func (c cluster) run(ctx context.Context, announce func(string)) error {
 		failure, err = c.agree(ctx, failure, patience, announce)
 	}
 	if err == nil {
-		err = runSteps(context.WithoutCancel(ctx), c.finishSteps(c.OnKeelson), announce)
+		err = RunSteps(context.WithoutCancel(ctx), c.finishSteps(c.OnKeelson), announce)
 	}
 	if err == nil {
 		err = c.record(c.OnKeelson, false)
@@ -116,7 +116,7 @@ func (c cluster) prepare(ctx context.Context, announce func(string)) error {
 	if err := c.confirm(ctx); err != nil {
 		return err
 	}
-	return runSteps(ctx, c.prepareSteps(), announce)
+	return RunSteps(ctx, c.prepareSteps(), announce)
 }
 
 func (c cluster) reach(s stage) error {
@@ -153,7 +153,7 @@ func (c cluster) stopEtcd(ctx context.Context) error {
 	if err := c.distribution().stop(ctx); err != nil {
 		return err
 	}
-	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
+	if err := c.Systemctl(ctx, "disable --now keelson"); err != nil {
 		return err
 	}
 	peers, _ := c.probePeers(ctx) // this only saves time
@@ -178,7 +178,7 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 		c.Stage = stageDecided
 		return failure, c.record(false, true)
 	}
-	startErr := c.systemctl(lasting, "start --no-block keelson") // also after a failure, since keelson holds the outcome
+	startErr := c.Systemctl(lasting, "start --no-block keelson") // also after a failure, since keelson holds the outcome
 	failure = cmp.Or(failure, startErr)
 	began, told := time.Now(), false
 	err := repeat(lasting, c.Timeout+2*answerTimeout, pollInterval, "a majority of keelson's nodes", func() error {
@@ -189,7 +189,7 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 			told = true
 			announce(fmt.Sprintf("  %v; Ctrl-C returns to %s", missing, c.Datastore(c.Back)))
 		}
-		if note := startup.Read(c.socket()); !c.Back && note.Failed.After(began) {
+		if note := startup.Read(c.Socket()); !c.Back && note.Failed.After(began) {
 			failure = cmp.Or(failure, fmt.Errorf("keelson cannot start on this node: %s", note.Failure))
 		}
 		if names := c.returned(v.peers); len(names) > 0 {
@@ -246,7 +246,7 @@ func (c cluster) act(ctx context.Context, next action, v view) error {
 // startAPI lifts the fence while the API starts, because k3s starts etcd, and is not ready until it can write.
 func (c cluster) startAPI(ctx context.Context) error {
 	if c.OnKeelson {
-		if err := c.systemctl(ctx, "start --no-block keelson"); err != nil {
+		if err := c.Systemctl(ctx, "start --no-block keelson"); err != nil {
 			return err
 		}
 		if err := remove(c.exportFile()); err != nil {

@@ -21,7 +21,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
-const tokenFile = "/etc/keelson/token"
+// TokenFile is where a packaged node has its cluster's token.
+const TokenFile = "/etc/keelson/token"
 
 func (c cluster) retiredDatabase() string { return filepath.Join(c.oldFiles()[0]+aside, "snap", "db") }
 
@@ -73,7 +74,7 @@ func (c cluster) importCopy(ctx context.Context) error {
 	if _, err := snapshot.Copy(ctx, datalog.NewSink(target, datalog.Options{}), src, nil); err != nil {
 		return err
 	}
-	return c.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", c.retiredDatabase(), c.DataDir})
+	return c.ExecAll(ctx, []string{"keelson", "verify", "--skip-hash-check", c.retiredDatabase(), c.DataDir})
 }
 
 // checkStopped checks that the fence has held until etcd stopped. Its log then has only refused writes beyond the database.
@@ -94,7 +95,7 @@ func (c cluster) nodeSettings() [][2]string {
 		urls = append(urls, node.PeerURL)
 	}
 	return [][2]string{
-		{"listen-peer-urls", ""}, {"join", strings.Join(urls, ",")}, {"cluster-size", strconv.Itoa(len(urls))}, {"token-file", tokenFile},
+		{"listen-peer-urls", ""}, {"join", strings.Join(urls, ",")}, {"cluster-size", strconv.Itoa(len(urls))}, {"token-file", TokenFile},
 	}
 }
 
@@ -103,16 +104,16 @@ func (c cluster) startNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := write(c.Root+tokenFile, token+"\n"); err != nil {
+	if err := write(c.Root+TokenFile, token+"\n"); err != nil {
 		return err
 	}
 	if err := c.generate(c.nodeSettings()); err != nil {
 		return err
 	}
-	if err := c.exec(ctx, []string{"chown", "-RH", c.User + ":", c.DataDir, c.Root + tokenFile}); err != nil {
+	if err := c.ExecAll(ctx, []string{"chown", "-RH", c.User + ":", c.DataDir, c.Root + TokenFile}); err != nil {
 		return err
 	}
-	if err := c.systemctl(ctx, "enable --now --no-block keelson"); err != nil {
+	if err := c.Systemctl(ctx, "enable --now --no-block keelson"); err != nil {
 		return err
 	}
 	return c.reach(stageCopied)
@@ -122,7 +123,7 @@ func (c cluster) startNode(ctx context.Context) error {
 // will replay the end of its log, which has writes that it refused.
 func (c cluster) exportCopy(ctx context.Context) error {
 	file := c.exportFile()
-	if err := c.exec(ctx, []string{"keelson", "snapshot", "save", "--force", "--endpoints=" + c.socket(), file}); err != nil {
+	if err := c.ExecAll(ctx, []string{"keelson", "snapshot", "save", "--force", "--endpoints=" + c.Socket(), file}); err != nil {
 		return err
 	}
 	if err := c.checkExport(ctx); err != nil {
@@ -156,7 +157,7 @@ func (c cluster) leaveKeelson(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.systemctl(ctx, "disable --now keelson"); err != nil {
+	if err := c.Systemctl(ctx, "disable --now keelson"); err != nil {
 		return err
 	}
 	if err := c.dropCarried(); err != nil {
@@ -165,7 +166,7 @@ func (c cluster) leaveKeelson(ctx context.Context) error {
 	if err := c.dropSettings(keysOf(c.nodeSettings())); err != nil {
 		return err
 	}
-	if err := remove(c.Root + tokenFile); err != nil {
+	if err := remove(c.Root + TokenFile); err != nil {
 		return err
 	}
 	c.StoreID = cmp.Or(lineage.Load(c.DataDir).Data, c.StoreID)

@@ -46,8 +46,8 @@ func (c cluster) inspectMembers(ctx context.Context) (err error) {
 	switch {
 	case c.ConfigFile == "":
 		return ErrLayout.Errorf("the keelson service has no configuration file")
-	case exists(c.Root + tokenFile):
-		return fmt.Errorf("%s is left from an earlier cluster: move it away", tokenFile)
+	case exists(c.Root + TokenFile):
+		return fmt.Errorf("%s is left from an earlier cluster: move it away", TokenFile)
 	}
 	return c.CheckSettings(c.nodeSettings())
 }

@@ -54,7 +54,7 @@ func (p *Plan) exportFile() string { return filepath.Join(p.Old, "keelson-export
 func (p *Plan) exportToEtcd(ctx context.Context) error {
 	file := p.exportFile()
 	defer func() { _ = os.Remove(file) }()
-	if err := p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=" + file}); err != nil {
+	if err := p.ExecAll(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=" + file}); err != nil {
 		return err
 	}
 	if err := p.checkExport(ctx); err != nil {
@@ -63,7 +63,7 @@ func (p *Plan) exportToEtcd(ctx context.Context) error {
 	if err := copyIdentity(filepath.Join(p.Old, etcddir.Database), file); err != nil {
 		return err
 	}
-	if err := p.exec(ctx, []string{"keelson", "verify", "--skip-hash-check", p.DataDir, file}); err != nil {
+	if err := p.ExecAll(ctx, []string{"keelson", "verify", "--skip-hash-check", p.DataDir, file}); err != nil {
 		return err
 	}
 	return rename(file, filepath.Join(p.Old, etcddir.Database))

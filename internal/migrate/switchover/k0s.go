@@ -52,7 +52,7 @@ func (k k0s) config() (string, error) {
 
 func (k k0s) inspect(ctx context.Context) error {
 	command, err := k.Exec(ctx, "systemctl", "show", "--property=ExecStart", k.name)
-	if err != nil || k.systemctl(ctx, "is-active "+k.name) != nil {
+	if err != nil || k.Systemctl(ctx, "is-active "+k.name) != nil {
 		return ErrLayout.Errorf("k0s does not run as the systemd service %s", k.name)
 	}
 	if dir := k0sDataFlag.FindStringSubmatch(command); dir != nil && filepath.Clean(dir[1]) != k0sData {

@@ -41,7 +41,7 @@ func (k k3s) isDetached() bool { return !exists(k.Root + k3sDropIn) }
 func (k k3s) checkBack(ctx context.Context) error { return k.checkSettings(ctx) }
 
 func (k k3s) inspect(ctx context.Context) error {
-	if k.systemctl(ctx, "is-active k3s") != nil {
+	if k.Systemctl(ctx, "is-active k3s") != nil {
 		return ErrLayout.Errorf("k3s does not run as the systemd service k3s")
 	}
 	// If etcd's log exists, k3s uses etcd, whatever its settings say.
@@ -77,7 +77,7 @@ func (k k3s) start(ctx context.Context) (err error) {
 	if err := k.release(ctx, order); err != nil || !k.OnKeelson || !k.Etcd {
 		return err
 	}
-	return k.await(ctx, "the removal of etcd's finalizer", func() error { return k.removeFinalizers(ctx) })
+	return k.Await(ctx, "the removal of etcd's finalizer", func() error { return k.removeFinalizers(ctx) })
 }
 
 // removeFinalizers keeps the Nodes deletable. The finalizer's controller runs only with embedded

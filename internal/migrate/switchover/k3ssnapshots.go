@@ -15,10 +15,12 @@ import (
 )
 
 const (
-	s3EnvFile = "/etc/keelson/s3.env"
+	// S3EnvFile has the keys with which the service uses a bucket.
+	S3EnvFile = "/etc/keelson/s3.env"
 	s3CAFile  = "/etc/keelson/k3s-s3-ca.crt"
 
-	snapshotFolder = "keelson-" // followed by the start of the cluster's UID
+	// SnapshotFolder, followed by the start of the cluster's UID, is the name of keelson's folder among k3s's snapshots.
+	SnapshotFolder = "keelson-"
 )
 
 // unread are k3s's etcd-* settings, without that prefix. The plan lists those that nothing has used.
@@ -66,7 +68,7 @@ func (k k3s) takeSnapshots(ctx context.Context, c *carrier) error {
 
 // takeLocation gives all nodes the same location, since only the leader takes snapshots.
 func (k k3s) takeLocation(ctx context.Context, c *carrier, u unread) error {
-	folder := fmt.Sprintf("%s%.8s", snapshotFolder, k.UID) // clusters may share k3s's folder
+	folder := fmt.Sprintf("%s%.8s", SnapshotFolder, k.UID) // clusters may share k3s's folder
 	if isTrue(u.use("s3")) {
 		// One set of S3 settings applies to all backups, so k3s's could redirect the operator's.
 		if c.isChosen("snapshot-dir") || objstore.IsS3(k.Backups.Continuous) {
@@ -124,14 +126,14 @@ func (k k3s) takeBucket(ctx context.Context, c *carrier, u unread, folder string
 		c.Files[s3CAFile] = ca
 		c.take("etcd-s3-endpoint-ca", "snapshot-s3-ca-file", s3CAFile)
 	}
-	if u["s3-access-key"] != "" && !exists(k.Root+s3EnvFile) {
-		c.Files[s3EnvFile] = "AWS_ACCESS_KEY_ID='" + u.use("s3-access-key") + "'\nAWS_SECRET_ACCESS_KEY='" + u.use("s3-secret-key") + "'\n"
+	if u["s3-access-key"] != "" && !exists(k.Root+S3EnvFile) {
+		c.Files[S3EnvFile] = "AWS_ACCESS_KEY_ID='" + u.use("s3-access-key") + "'\nAWS_SECRET_ACCESS_KEY='" + u.use("s3-secret-key") + "'\n"
 		if token := u.use("s3-session-token"); token != "" {
-			c.Files[s3EnvFile] += "AWS_SESSION_TOKEN='" + token + "'\n"
+			c.Files[S3EnvFile] += "AWS_SESSION_TOKEN='" + token + "'\n"
 		}
 	}
 	// An outage must not give this node another location than its peers.
-	if err := k.CheckBucket(ctx, c.Settings, c.Files[s3EnvFile], ca); err != nil {
+	if err := k.CheckBucket(ctx, c.Settings, c.Files[S3EnvFile], ca); err != nil {
 		k.Notes = append(k.Notes, fmt.Sprintf("keelson will take NO snapshots until it can use k3s's bucket (see docs/s3.md): %v", err))
 	}
 	return nil

@@ -133,7 +133,7 @@ func (k kubeadm) stop(ctx context.Context) error {
 	if err := rename(k.Root+apiManifest, k.Root+stoppedAPI); err != nil {
 		return err
 	}
-	if err := k.await(ctx, "the kubelet to stop kube-apiserver", func() error {
+	if err := k.Await(ctx, "the kubelet to stop kube-apiserver", func() error {
 		if _, err := k.get(ctx, "/version"); !errors.Is(err, client.ErrNoAnswer) {
 			return cmp.Or(err, errors.New("it still answers"))
 		}
@@ -147,7 +147,7 @@ func (k kubeadm) stop(ctx context.Context) error {
 	if err := rename(k.Root+etcdManifest, k.Root+stoppedEtcd); err != nil {
 		return err
 	}
-	return k.await(ctx, "the kubelet to stop etcd", k.checkEtcdStopped)
+	return k.Await(ctx, "the kubelet to stop etcd", k.checkEtcdStopped)
 }
 
 func (k kubeadm) start(ctx context.Context) error {
@@ -169,7 +169,7 @@ func (k kubeadm) start(ctx context.Context) error {
 	if err := k.awaitAPI(ctx); err != nil {
 		return err
 	}
-	if err := k.await(ctx, "the update of kubeadm-config", func() error { return k.updateConfig(ctx) }); err != nil || k.OnKeelson {
+	if err := k.Await(ctx, "the update of kubeadm-config", func() error { return k.updateConfig(ctx) }); err != nil || k.OnKeelson {
 		return err
 	}
 	return remove(k.Root + joinGuard)

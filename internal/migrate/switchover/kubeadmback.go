@@ -73,7 +73,7 @@ func (k kubeadm) checkCertificate(file string) error {
 func (k kubeadm) checkImage(ctx context.Context, image string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	crictl := func(args ...string) bool { return k.exec(ctx, append([]string{"crictl"}, args...)) == nil }
+	crictl := func(args ...string) bool { return k.ExecAll(ctx, append([]string{"crictl"}, args...)) == nil }
 	switch {
 	case crictl("inspecti", image):
 	case crictl("version"):

@@ -70,7 +70,8 @@ type Machine struct {
 	OldState func(ctx context.Context, path string) (snapshot.State, error)
 }
 
-func (m *Machine) exec(ctx context.Context, commands ...[]string) error {
+// ExecAll runs commands until one fails, and returns its output in the error.
+func (m *Machine) ExecAll(ctx context.Context, commands ...[]string) error {
 	for _, args := range commands {
 		if out, err := m.Exec(ctx, args...); err != nil {
 			return fmt.Errorf("%s: %w%s", strings.Join(args, " "), err, strings.TrimRight("\n"+out, "\n"))
@@ -79,19 +80,20 @@ func (m *Machine) exec(ctx context.Context, commands ...[]string) error {
 	return nil
 }
 
-func (m *Machine) systemctl(ctx context.Context, commands ...string) error {
+// Systemctl is ExecAll for the arguments of systemctl, with a time limit.
+func (m *Machine) Systemctl(ctx context.Context, commands ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
 	for _, command := range commands {
-		if err := m.exec(ctx, strings.Fields("systemctl "+command)); err != nil {
+		if err := m.ExecAll(ctx, strings.Fields("systemctl "+command)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// await repeats try until it succeeds.
-func (m *Machine) await(ctx context.Context, what string, try func() error) error {
+// Await repeats try until it succeeds.
+func (m *Machine) Await(ctx context.Context, what string, try func() error) error {
 	return repeat(ctx, m.Timeout, time.Second/4, what, try)
 }
 
@@ -153,7 +155,7 @@ func (p *Plan) clusterUID(ctx context.Context) (string, error) {
 
 // awaitAPI proves which datastore is in use, since only one with this cluster's data is available.
 func (p *Plan) awaitAPI(ctx context.Context) error {
-	return p.await(ctx, "the API", func() error {
+	return p.Await(ctx, "the API", func() error {
 		uid, err := p.clusterUID(ctx)
 		if err == nil && p.UID != "" && uid != p.UID { // a node that has joined later has no journal
 			return errors.New("it serves a different cluster")

@@ -57,12 +57,12 @@ func (c *carrier) takeQuota(text string, own, size int64) error {
 // checkEtcdRoom measures a snapshot, because keelson's own file has another format, and includes the history.
 // If keelson does not serve, only checkExport can tell.
 func (p *Plan) checkEtcdRoom(ctx context.Context) error {
-	if !p.Etcd || !exists(strings.TrimPrefix(p.socket(), "unix://")) {
+	if !p.Etcd || !exists(strings.TrimPrefix(p.Socket(), "unix://")) {
 		return nil
 	}
 	var size int64
 	_ = p.connect(ctx, nil, func(brief context.Context, s store) error {
-		if _, err := s.Status(brief, p.socket()); err != nil {
+		if _, err := s.Status(brief, p.Socket()); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, max(p.Timeout, p.Downtime()))

@@ -56,7 +56,7 @@ func (c cluster) withStore(ctx context.Context, keelson bool, use func(context.C
 // connect connects to etcd, or with nil, to keelson. It does so for each use, because k3s may renew its certificates when it starts.
 func (m *Machine) connect(ctx context.Context, etcd *etcdTLS, use func(context.Context, store) error) (err error) {
 	redial := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}, MinConnectTimeout: requestTimeout}
-	config := clientv3.Config{Endpoints: []string{m.socket()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithConnectParams(redial)}}
+	config := clientv3.Config{Endpoints: []string{m.Socket()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithConnectParams(redial)}}
 	if etcd != nil {
 		config.Endpoints = []string{etcd.Endpoint}
 		config.TLS, err = listen.ClientConfig(listen.TLSFiles{TrustedCAFile: m.Root + etcd.CA, CertFile: m.Root + etcd.Cert, KeyFile: m.Root + etcd.Key})
@@ -74,7 +74,8 @@ func (m *Machine) connect(ctx context.Context, etcd *etcdTLS, use func(context.C
 	return use(ctx, store{client})
 }
 
-func (m *Machine) socket() string { return strings.Replace(endpoint, socketDir, m.Root+socketDir, 1) }
+// Socket returns the URL of the keelson service.
+func (m *Machine) Socket() string { return strings.Replace(endpoint, socketDir, m.Root+socketDir, 1) }
 
 // awaitStore repeats try on the datastore that the journal names.
 func (c cluster) awaitStore(ctx context.Context, limit time.Duration, what string, try func(context.Context, store) error) error {

@@ -88,10 +88,10 @@ type description struct {
 	growth       string // the section of the manual on further control planes
 }
 
-// Step is a part of a migration.
+// Step is a part of a plan.
 type Step struct {
 	Text string
-	do   func(context.Context) error
+	Do   func(context.Context) error
 }
 
 // Steps returns what Run will do. It is empty if the cluster is already there.
@@ -154,7 +154,7 @@ func (p *Plan) move(ctx context.Context, toKeelson bool, announce func(string)) 
 	if err := p.record(p.OnKeelson, true); err != nil {
 		return err
 	}
-	if err := runSteps(ctx, p.steps(toKeelson), announce); err != nil {
+	if err := RunSteps(ctx, p.steps(toKeelson), announce); err != nil {
 		return err
 	}
 	if err := p.record(toKeelson, false); err != nil || toKeelson {
@@ -164,10 +164,11 @@ func (p *Plan) move(ctx context.Context, toKeelson bool, announce func(string)) 
 	return nil
 }
 
-func runSteps(ctx context.Context, steps []Step, announce func(string)) error {
+// RunSteps announces and runs each step, until one fails.
+func RunSteps(ctx context.Context, steps []Step, announce func(string)) error {
 	for _, step := range steps {
 		announce(step.Text)
-		if err := step.do(ctx); err != nil {
+		if err := step.Do(ctx); err != nil {
 			return err
 		}
 	}
@@ -189,7 +190,7 @@ func (p *Plan) stop(ctx context.Context) error {
 	if err := p.distribution().stop(ctx); err != nil {
 		return err
 	}
-	return p.systemctl(ctx, "stop keelson")
+	return p.Systemctl(ctx, "stop keelson")
 }
 
 // importData starts keelson before it updates the journal, so that a server which cannot start
@@ -209,13 +210,13 @@ func (p *Plan) importData(ctx context.Context) error {
 	if err := p.replaceData(ctx); err != nil {
 		return err
 	}
-	if err := p.exec(ctx,
+	if err := p.ExecAll(ctx,
 		[]string{"keelson", "verify", p.Old, p.DataDir},
 		[]string{"chown", "-RH", p.User + ":", p.DataDir},
 	); err != nil {
 		return err
 	}
-	if err := p.systemctl(ctx, "start keelson"); err != nil {
+	if err := p.Systemctl(ctx, "start keelson"); err != nil {
 		return err
 	}
 	return p.record(true, true)
@@ -235,7 +236,7 @@ func (p *Plan) replaceData(ctx context.Context) error {
 	if revision, _ := p.Revision(ctx); revision > 1 && !blank {
 		p.keepData(revision)
 	}
-	err := p.exec(ctx, []string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir})
+	err := p.ExecAll(ctx, []string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir})
 	if err != nil || p.StoreID == "" {
 		return err
 	}
@@ -273,7 +274,7 @@ func (p *Plan) exportData(ctx context.Context) error {
 	if err == nil && p.Etcd {
 		err = p.exportToEtcd(ctx)
 	} else if err == nil {
-		err = p.exec(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=kine:" + p.Old})
+		err = p.ExecAll(ctx, []string{"keelson", "export", "--force", "--from=" + p.DataDir, "--to=kine:" + p.Old})
 	}
 	if err != nil {
 		return err
@@ -285,11 +286,11 @@ func (p *Plan) enableKeelson(ctx context.Context) error {
 	if err := p.retireOld(); err != nil {
 		return err
 	}
-	return p.systemctl(ctx, "enable --now keelson")
+	return p.Systemctl(ctx, "enable --now keelson")
 }
 
 func (p *Plan) disableKeelson(ctx context.Context) error {
-	err := p.systemctl(ctx, "disable --now keelson")
+	err := p.Systemctl(ctx, "disable --now keelson")
 	p.Abandoned, _ = p.Revision(ctx) // a damaged copy must not prevent the rollback
 	p.noteStoreID()
 	return err

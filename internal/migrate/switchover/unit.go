@@ -37,7 +37,7 @@ func (u unit) stop(ctx context.Context) error {
 	if err := u.extend(hold); err != nil {
 		return err
 	}
-	return u.systemctl(ctx, "daemon-reload", "stop "+u.name)
+	return u.Systemctl(ctx, "daemon-reload", "stop "+u.name)
 }
 
 // release starts the service. The drop-in file keeps these lines, if there are any.
@@ -50,7 +50,7 @@ func (u unit) release(ctx context.Context, lines string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := u.systemctl(ctx, "daemon-reload", "start "+u.name); err != nil {
+	if err := u.Systemctl(ctx, "daemon-reload", "start "+u.name); err != nil {
 		return err
 	}
 	return u.awaitAPI(ctx)

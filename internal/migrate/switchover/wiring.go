@@ -11,8 +11,12 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
+
+// ErrOwnDatastore is a refusal of CheckJoin.
+const ErrOwnDatastore advice.Code = "own-datastore"
 
 // Keys that show which distribution has written the data.
 const (
@@ -81,22 +85,34 @@ func k3sNamesKeelson(root fs.FS) bool {
 }
 
 // wired is the plan of a machine whose data is in keelson, whether or not it has had a migration.
-func (j *Join) wired(onKubeadm bool) *Plan {
-	return &Plan{Machine: j.Machine, journal: journal{Kubeadm: onKubeadm, OnKeelson: true, Cluster: new(clusterMove)}, toKeelson: true}
+func (m *Machine) wired(onKubeadm bool) *Plan {
+	return &Plan{Machine: m, journal: journal{Kubeadm: onKubeadm, OnKeelson: true, Cluster: new(clusterMove)}, toKeelson: true}
+}
+
+// CheckJoin fails if Kubernetes on this machine cannot be pointed at a cluster. It reports whether a migration has made the machine a node.
+func (m *Machine) CheckJoin() (migrated bool, _ error) {
+	stored, err := readJournal(os.DirFS(m.Root + "/"))
+	if err != nil {
+		return false, err
+	}
+	if stored.Unfinished {
+		return false, ErrUnfinished.Errorf("a migration has not finished on this machine: see keelson status")
+	}
+	return stored.Cluster != nil, m.checkNoDatastore()
 }
 
 // checkNoDatastore refuses a machine whose Kubernetes has data elsewhere. It may be another cluster's, or the only copy.
-func (j *Join) checkNoDatastore() error {
+func (m *Machine) checkNoDatastore() error {
 	var paths []string
-	if !k3sNamesKeelson(os.DirFS(j.Root + "/")) {
+	if !k3sNamesKeelson(os.DirFS(m.Root + "/")) {
 		paths = append(paths, k3sData+"/state.db")
 	}
 	paths = append(paths, filepath.Join(k3sData, "etcd", etcddir.Log))
-	if manifest, err := os.ReadFile(j.Root + etcdManifest); err == nil {
+	if manifest, err := os.ReadFile(m.Root + etcdManifest); err == nil {
 		paths = append(paths, filepath.Join(at(parse(string(manifest)), "spec", "volumes", "etcd-data", "hostPath", "path").Value, etcddir.Log))
 	}
 	for _, path := range paths {
-		if _, err := os.Stat(j.Root + path); err == nil {
+		if _, err := os.Stat(m.Root + path); err == nil {
 			return ErrOwnDatastore.Errorf("Kubernetes on this machine has its own data, in %s. To move that to keelson, run keelson migrate. "+
 				"If it was installed too early and has nothing that you need, run k3s-uninstall.sh or kubeadm reset, and then this command", path)
 		}
@@ -104,50 +120,60 @@ func (j *Join) checkNoDatastore() error {
 	return nil
 }
 
-func (j *Join) planWiring(ctx context.Context) {
-	root := os.DirFS(j.Root + "/")
+// NodeState is what the wiring needs to know about the steps that come before it.
+type NodeState struct {
+	Changes bool // there are such steps
+	Founds  bool // they form a cluster, whose data may not show a distribution yet
+	Waiting bool // after them, the node does not serve until others have started
+}
+
+// PlanWiring returns the steps that point Kubernetes on this machine at keelson, and notes for the operator.
+func (m *Machine) PlanWiring(ctx context.Context, node NodeState) (steps []Step, notes []string) {
+	root := os.DirFS(m.Root + "/")
 	switch {
-	case exists(j.Root + apiManifest), exists(j.Root + stoppedAPI):
-		k := kubeadm{j.wired(true)}
-		if ReadWiring(root) != "" || !exists(j.Root+apiManifest) || exists(j.Root+etcdManifest) {
-			j.addWiring("point kube-apiserver at keelson: "+k.describe(true).edits, k.wire, k.start)
+	case exists(m.Root + apiManifest), exists(m.Root + stoppedAPI):
+		k := kubeadm{m.wired(true)}
+		if ReadWiring(root) != "" || !exists(m.Root+apiManifest) || exists(m.Root+etcdManifest) {
+			return node.wiring("point kube-apiserver at keelson: "+k.describe(true).edits, k.wire, k.start), nil
 		}
-	case exists(j.Root + k0sKubeconfig):
-	case exists(j.Root + k3sData):
-		k := j.wired(false).distribution().(k3s)
+	case exists(m.Root + k0sKubeconfig):
+	case exists(m.Root + k3sData):
+		k := m.wired(false).distribution().(k3s)
 		if k3sNamesKeelson(root) {
-			return
+			return nil, nil
 		}
 		if err := k.checkSettings(ctx); err != nil {
-			j.Notes = append(j.Notes, fmt.Sprintf("k3s is left alone: %v.", err))
-			return
+			return nil, []string{fmt.Sprintf("k3s is left alone: %v.", err)}
 		}
-		j.addWiring("add "+k3sDropIn+", and restart k3s", k.wire, func(ctx context.Context) error {
-			if err := k.systemctl(ctx, "stop k3s"); err != nil {
+		return node.wiring("add "+k3sDropIn+", and restart k3s", k.wire, func(ctx context.Context) error {
+			if err := k.Systemctl(ctx, "stop k3s"); err != nil {
 				return err
 			}
 			return k.start(ctx)
-		})
-	case j.Job == JobFound && len(j.Steps) > 0: // nobody can tell the distribution yet
-		j.add("prepare this machine for k3s and kubeadm", func(context.Context) error { return wireAll(j.wiringOf(true, true)) })
-	case j.Waiting:
-	case len(j.Steps) > 0 || len(j.missingWiring(ctx)) > 0:
-		j.add("prepare this machine for the cluster's k3s or kubeadm", func(ctx context.Context) error { return wireAll(j.missingWiring(ctx)) })
+		}), nil
+	case node.Founds && node.Changes:
+		wire := func(context.Context) error { return wireAll(m.wiringOf(true, true)) }
+		return []Step{{"prepare this machine for k3s and kubeadm", wire}}, nil
+	case node.Waiting:
+	case node.Changes || len(m.missingWiring(ctx)) > 0:
+		wire := func(ctx context.Context) error { return wireAll(m.missingWiring(ctx)) }
+		return []Step{{"prepare this machine for the cluster's k3s or kubeadm", wire}}, nil
 	}
+	return nil, nil
 }
 
-// addWiring starts the API only if it can become ready.
-func (j *Join) addWiring(text string, wire func() error, start func(context.Context) error) {
-	if j.Waiting {
+// wiring starts the API only if it can become ready.
+func (node NodeState) wiring(text string, wire func() error, start func(context.Context) error) []Step {
+	if node.Waiting {
 		start = func(context.Context) error { return wire() }
 	}
-	j.add(text, start)
+	return []Step{{text, start}}
 }
 
 // missingWiring returns what a machine without Kubernetes lacks. If the data cannot be read, that is the wiring of both distributions.
-func (j *Join) missingWiring(ctx context.Context) []func() error {
+func (m *Machine) missingWiring(ctx context.Context) []func() error {
 	var onK3s, onKubeadm bool
-	err := j.connect(ctx, nil, func(ctx context.Context, s store) error {
+	err := m.connect(ctx, nil, func(ctx context.Context, s store) error {
 		count := func(prefix string) clientv3.Op {
 			return clientv3.OpGet(prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 		}
@@ -157,15 +183,15 @@ func (j *Join) missingWiring(ctx context.Context) []func() error {
 		}
 		return err
 	})
-	return j.wiringOf(onK3s || err != nil, onKubeadm || err != nil)
+	return m.wiringOf(onK3s || err != nil, onKubeadm || err != nil)
 }
 
-func (j *Join) wiringOf(onK3s, onKubeadm bool) (missing []func() error) {
-	if onK3s && !exists(j.Root+k3sDropIn) {
-		missing = append(missing, j.wired(false).distribution().(k3s).wire)
+func (m *Machine) wiringOf(onK3s, onKubeadm bool) (missing []func() error) {
+	if onK3s && !exists(m.Root+k3sDropIn) {
+		missing = append(missing, m.wired(false).distribution().(k3s).wire)
 	}
-	if onKubeadm && !exists(j.Root+joinGuard) {
-		missing = append(missing, kubeadm{j.wired(true)}.wire)
+	if onKubeadm && !exists(m.Root+joinGuard) {
+		missing = append(missing, kubeadm{m.wired(true)}.wire)
 	}
 	return missing
 }

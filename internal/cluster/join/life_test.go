@@ -1,4 +1,4 @@
-package switchover
+package join
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
@@ -38,17 +39,17 @@ func TestCheckLife(t *testing.T) {
 					}
 				}()
 			}
-			j := &Join{Job: JobForce, Machine: &Machine{
+			p := &Plan{Job: JobForce, Machine: &switchover.Machine{
 				Setting: func(key string) string { return map[string]string{tt.setting: dir}[key] },
 				OpenStore: func(_ context.Context, location string) (objstore.Store, error) {
 					return objstore.Directory(location), nil
 				},
 			}}
 			began := time.Now()
-			err := j.checkLife(t.Context())
-			warns := strings.Contains(strings.Join(j.Notes, ""), "WARNING")
+			err := p.checkLife(t.Context())
+			warns := strings.Contains(strings.Join(p.Notes, ""), "WARNING")
 			if errors.Is(err, ErrAlive) != tt.leads || (err != nil) != tt.leads || warns != tt.unmounted || time.Since(began) > 17*time.Second {
-				t.Errorf("%s: %v after %v, with the notes %q", name, err, time.Since(began), j.Notes)
+				t.Errorf("%s: %v after %v, with the notes %q", name, err, time.Since(began), p.Notes)
 			}
 		})
 	}

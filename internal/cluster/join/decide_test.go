@@ -1,11 +1,10 @@
-package switchover
+package join
 
 import (
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"testing/fstest"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
@@ -154,36 +153,4 @@ func FuzzPeerURL(f *testing.F) {
 			t.Errorf("%q is %q", text, url)
 		}
 	})
-}
-
-func TestReadWiring(t *testing.T) {
-	pod := func(servers, mount string) string {
-		const text = "spec: {containers: [{name: kube-apiserver, command: ['--etcd-servers=%s'], volumeMounts: [{mountPath: %s}]}]}"
-		return fmt.Sprintf(text, servers, mount)
-	}
-	type files = map[string]string
-	order := unit{name: "k3s"}.dropIn()
-	for _, tt := range []struct {
-		files files
-		named string
-	}{
-		{files{joinGuard: "", apiManifest: pod(endpoint, socketDir)}, ""},
-		{files{joinGuard: "", apiManifest: pod(endpoint, "/etc")}, apiManifest},
-		{files{joinGuard: "", apiManifest: pod(etcdEndpoint, socketDir)}, apiManifest},
-		{files{joinGuard: "", apiManifest: pod("https://10.0.0.5:2379", "/etc")}, ""},
-		{files{joinGuard: "", etcdManifest: ""}, etcdManifest},
-		{files{apiManifest: pod(etcdEndpoint, "/etc"), etcdManifest: ""}, ""},
-		{files{apiManifest: pod(endpoint, joinGuard)}, joinGuard},
-		{files{order: afterKeelson, k3sData: ""}, k3sDropIn},
-		{files{order: afterKeelson, k3sData: "", k3sConfig: "datastore-endpoint: " + endpoint}, ""},
-		{files{order: afterKeelson}, ""},
-	} {
-		root := fstest.MapFS{}
-		for path, text := range tt.files {
-			root[path[1:]] = &fstest.MapFile{Data: []byte(text)}
-		}
-		if named, _, _ := strings.Cut(ReadWiring(root), " "); named != tt.named {
-			t.Errorf("%v: %q, want %q", tt.files, named, tt.named)
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package switchover
+package join
 
 import (
 	"context"
@@ -31,18 +31,18 @@ type informant struct {
 }
 
 // checkLife refuses a recovery if the witness or a continuous backup shows a running cluster. If one cannot tell, the plan says so.
-func (j *Join) checkLife(ctx context.Context) error {
+func (p *Plan) checkLife(ctx context.Context) error {
 	var all []informant
-	if at := j.Setting("witness"); at != "" && at != witness.None {
+	if at := p.Setting("witness"); at != "" && at != witness.None {
 		all = append(all, informant{"the witness", at, witnessbucket.Ask})
 	}
-	own := j.Setting("continuous-backup")
+	own := p.Setting("continuous-backup")
 	if own != "" {
-		all = append(all, informant{"the continuous backup", own, j.askBackup})
+		all = append(all, informant{"the continuous backup", own, p.askBackup})
 	}
-	if named := strings.TrimPrefix(j.Backup, "file://"); j.Job == JobRestore && named != "" && named != own {
+	if named := strings.TrimPrefix(p.Backup, "file://"); p.Job == JobRestore && named != "" && named != own {
 		all = append(all, informant{"the backup", named, func(ctx context.Context, store objstore.Store) (string, error) {
-			server, _ := j.askBackup(ctx, store) // the restore has just read it, and it may be a single file
+			server, _ := p.askBackup(ctx, store) // the restore has just read it, and it may be a single file
 			return server, nil
 		}})
 	}
@@ -53,7 +53,7 @@ func (j *Join) checkLife(ctx context.Context) error {
 	var running sync.WaitGroup
 	for i, in := range all {
 		running.Go(func() {
-			if servers[i], errs[i] = j.askPatiently(asking, in); servers[i] != "" {
+			if servers[i], errs[i] = p.askPatiently(asking, in); servers[i] != "" {
 				cancel()
 			}
 		})
@@ -64,18 +64,18 @@ func (j *Join) checkLife(ctx context.Context) error {
 			return errAlive(fmt.Sprintf("%s has just written to %s at %s", printable.Line(servers[i]), in.what, in.location))
 		}
 		if errs[i] != nil {
-			j.Notes = append(j.Notes, fmt.Sprintf("WARNING: %s cannot show whether the cluster is alive: %s. "+
+			p.Notes = append(p.Notes, fmt.Sprintf("WARNING: %s cannot show whether the cluster is alive: %s. "+
 				"This machine may be the one that is cut off. Continue only if you know that the other nodes are gone.",
 				in.what, printable.Line(errs[i].Error())))
 		}
 	}
-	j.asked = time.Now()
+	p.asked = time.Now()
 	return ctx.Err()
 }
 
 // askPatiently asks once the storage answers.
-func (j *Join) askPatiently(ctx context.Context, in informant) (server string, _ error) {
-	store, err := j.OpenStore(ctx, in.location)
+func (p *Plan) askPatiently(ctx context.Context, in informant) (server string, _ error) {
+	store, err := p.OpenStore(ctx, in.location)
 	if err != nil {
 		return "", err
 	}
@@ -100,10 +100,10 @@ func askOnce(ctx context.Context, store objstore.Store, in informant) (string, e
 	return objstore.Await(ctx, func() (string, error) { return in.ask(ctx, store) })
 }
 
-func (j *Join) askBackup(ctx context.Context, store objstore.Store) (server string, _ error) {
+func (p *Plan) askBackup(ctx context.Context, store objstore.Store) (server string, _ error) {
 	writer, running, err := continuous.AskWriter(ctx, store)
-	isOwn := running && writer.RanIn(j.DataDir) && j.Job == JobResume // a single server on this machine
-	if !running || isOwn && j.systemctl(ctx, "is-active keelson") == nil {
+	isOwn := running && writer.RanIn(p.DataDir) && p.Job == JobResume // a single server on this machine
+	if !running || isOwn && p.Systemctl(ctx, "is-active keelson") == nil {
 		return "", err
 	}
 	return strings.TrimSpace("the server " + writer.Server), nil

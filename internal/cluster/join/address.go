@@ -1,4 +1,4 @@
-package switchover
+package join
 
 import (
 	"context"
@@ -101,24 +101,24 @@ func (n network) toward(ctx context.Context, peer string) string {
 }
 
 // chooseOwnURL prefers what the operator has typed, then what the node has had, and then the route to the others.
-func (j *Join) chooseOwnURL(ctx context.Context, listed []string) (string, error) {
-	n, typed := j.network, append(slices.Clip(j.PeerURLs), j.OwnURL)
+func (p *Plan) chooseOwnURL(ctx context.Context, listed []string) (string, error) {
+	n, typed := p.network, append(slices.Clip(p.PeerURLs), p.OwnURL)
 	if i := slices.IndexFunc(typed, n.isTemporary); i >= 0 {
 		return "", ErrNoAddress.Errorf("%s is a temporary address, which this machine will lose: "+
 			"use one that ip address does not call temporary", hostOf(typed[i]))
 	}
-	if j.OwnURL != "" {
-		if own := n.local(ctx, j.OwnURL); own != "" {
+	if p.OwnURL != "" {
+		if own := n.local(ctx, p.OwnURL); own != "" {
 			return own, nil
 		}
-		return "", ErrNoAddress.Errorf("--address: %s is not an address at which other machines reach this one", hostOf(j.OwnURL))
+		return "", ErrNoAddress.Errorf("--address: %s is not an address at which other machines reach this one", hostOf(p.OwnURL))
 	}
-	for _, candidate := range slices.Concat(j.PeerURLs, listed, j.Node.ListenPeerURLs, j.Node.Join) {
+	for _, candidate := range slices.Concat(p.PeerURLs, listed, p.Node.ListenPeerURLs, p.Node.Join) {
 		if own := n.local(ctx, candidate); own != "" && !n.isTemporary(own) {
 			return own, nil
 		}
 	}
-	peers := slices.Concat(j.PeerURLs, j.Node.Join)
+	peers := slices.Concat(p.PeerURLs, p.Node.Join)
 	alias := slices.IndexFunc(peers, func(peer string) bool { return n.isAlias(ctx, peer) })
 	for _, peer := range peers {
 		own := n.toward(ctx, peer)
@@ -133,8 +133,8 @@ func (j *Join) chooseOwnURL(ctx context.Context, listed []string) (string, error
 }
 
 // targets returns the URLs at which to look for other nodes.
-func (j *Join) targets(ctx context.Context) []string {
-	return slices.DeleteFunc(slices.Concat(j.PeerURLs, j.Node.Join), func(url string) bool { return j.network.isAlias(ctx, url) })
+func (p *Plan) targets(ctx context.Context) []string {
+	return slices.DeleteFunc(slices.Concat(p.PeerURLs, p.Node.Join), func(url string) bool { return p.network.isAlias(ctx, url) })
 }
 
 // sourceOf asks the routing table, and sends nothing.

@@ -1,4 +1,4 @@
-package switchover
+package join
 
 import (
 	"cmp"
@@ -14,24 +14,23 @@ import (
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
-// The refusals of NewJoin. Each comes with its advice.
+// The refusals of New. Each comes with its advice.
 const (
-	ErrNoToken      advice.Code = "no-token"
-	ErrNoAddress    advice.Code = "no-address"
-	ErrNoCluster    advice.Code = "no-cluster-answers"
-	ErrNoMajority   advice.Code = "no-majority"
-	ErrTwoClusters  advice.Code = "two-clusters"
-	ErrOwnData      advice.Code = "own-data"
-	ErrOwnDatastore advice.Code = "own-datastore"
-	ErrCopy         advice.Code = "copy-of-a-member"
-	ErrMemberDown   advice.Code = "member-down"
-	ErrMemberUp     advice.Code = "member-up"
-	ErrAlive        advice.Code = "cluster-alive"
-	ErrSurvivor     advice.Code = "other-survivor"
+	ErrNoToken     advice.Code = "no-token"
+	ErrNoAddress   advice.Code = "no-address"
+	ErrNoCluster   advice.Code = "no-cluster-answers"
+	ErrNoMajority  advice.Code = "no-majority"
+	ErrTwoClusters advice.Code = "two-clusters"
+	ErrOwnData     advice.Code = "own-data"
+	ErrCopy        advice.Code = "copy-of-a-member"
+	ErrMemberDown  advice.Code = "member-down"
+	ErrMemberUp    advice.Code = "member-up"
+	ErrAlive       advice.Code = "cluster-alive"
+	ErrSurvivor    advice.Code = "other-survivor"
 )
 
-// JoinRequest is what the operator asks of keelson join.
-type JoinRequest struct {
+// Request is what the operator asks of keelson join.
+type Request struct {
 	PeerURLs []string // where to look
 	OwnURL   string   // empty to choose one
 	Replace  []string // members that are gone for good
@@ -59,7 +58,7 @@ const (
 
 // situation is all that decides a job. Its methods are pure.
 type situation struct {
-	JoinRequest
+	Request
 	clusterspec.View
 	hasData bool // of any kind
 	seated  bool // the member has last run on this machine

@@ -1,4 +1,4 @@
-package switchover
+package join
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
 )
 
 // networkOf returns a machine with these addresses, which sends from the first. Its own name, cp1, resolves to self.
@@ -59,14 +60,14 @@ func TestChooseOwnURL(t *testing.T) {
 		{addresses: "fd01::1/64 fd00::8/64,deprecated", typed: "fd00::2", want: "fd01::1"},
 		{addresses: "fd00::77/64,temporary", typed: "fd00::2"},
 	} {
-		j := &Join{Machine: new(Machine), network: networkOf(tt.addresses, tt.self)}
-		j.PeerURLs, j.OwnURL = urls(tt.typed), strings.Join(urls(tt.address), "")
-		own, err := j.chooseOwnURL(t.Context(), urls(tt.listed))
+		p := &Plan{Machine: new(switchover.Machine), network: networkOf(tt.addresses, tt.self)}
+		p.PeerURLs, p.OwnURL = urls(tt.typed), strings.Join(urls(tt.address), "")
+		own, err := p.chooseOwnURL(t.Context(), urls(tt.listed))
 		if own != strings.Join(urls(tt.want), "") || errors.Is(err, ErrNoAddress) != (tt.want == "") {
 			t.Errorf("%+v: %q, %v", tt, own, err)
 		}
-		j.OwnURL = own
-		if join := j.joinURLs(t.Context()); tt.join != "" && strings.Join(join, ",") != strings.Join(urls(tt.join), ",") {
+		p.OwnURL = own
+		if join := p.joinURLs(t.Context()); tt.join != "" && strings.Join(join, ",") != strings.Join(urls(tt.join), ",") {
 			t.Errorf("%+v: join is %v", tt, join)
 		}
 	}

@@ -1,0 +1,257 @@
+// Package join plans and carries out keelson join, which makes this machine a node of a cluster.
+//
+// New observes the machine and the cluster, decide.go chooses a job, and steps.go turns the job into steps.
+// Package switchover provides the machine, and the steps that point Kubernetes at keelson.
+package join
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// electionTime covers an election with k3s's timeout of 5 s.
+const electionTime = 20 * time.Second
+
+// Peers reaches the nodes of a cluster with its token.
+type Peers interface {
+	Look(ctx context.Context, own, peerURLs []string) (clusterspec.View, error)
+	State(ctx context.Context, peerURL string) (running, serving bool)
+	Remove(ctx context.Context, leader clusterspec.Member, id uint64) error
+}
+
+// Plan makes this machine a node of its cluster, and points Kubernetes at it.
+//
+// It needs no journal: the plan follows from the machine and the cluster, so a repeated or interrupted run
+// does what is left. The server itself checks each change of the members again.
+type Plan struct {
+	*switchover.Machine
+	situation
+	Job     Job
+	Steps   []switchover.Step
+	Notes   []string
+	Waiting bool // the node will not serve until others have started
+
+	network network
+	peers   Peers
+	asked   time.Time           // when checkLife last ended
+	request *memberfile.Request // of a running recovery
+}
+
+// New inspects the machine and the cluster, and changes nothing.
+func New(ctx context.Context, m *switchover.Machine, r Request, peers func(tokenFile string) Peers) (*Plan, error) {
+	p := &Plan{Machine: m, situation: situation{Request: r}, Job: JobKeep}
+	p.peers = peers(p.tokenFile())
+	migrated, err := m.CheckJoin()
+	if err != nil {
+		return nil, err
+	}
+	if p.concernsCluster() {
+		if err := p.planNode(ctx); err != nil {
+			return nil, err
+		}
+	} else if p.Systemctl(ctx, "is-active keelson") != nil {
+		return nil, ErrNoCluster.Errorf("this machine belongs to no cluster, and keelson is not running. %s", noClusterHint)
+	}
+	if migrated && p.Node.TokenFile != "" {
+		p.planOwnFile()
+	}
+	steps, notes := m.PlanWiring(ctx, switchover.NodeState{Changes: len(p.Steps) > 0, Founds: p.Job == JobFound, Waiting: p.Waiting})
+	p.Steps = append(p.Steps, steps...)
+	p.Notes = append(p.Notes, notes...)
+	return p, nil
+}
+
+// concernsCluster is false for a server whose wiring is all that can be repaired.
+func (p *Plan) concernsCluster() bool {
+	asked := len(p.PeerURLs)+len(p.Replace) > 0 || p.Recover || p.Rejoin || p.Moved || p.OwnURL != ""
+	lostSettings := exists(p.tokenFile()) && drivers.IsNode(p.DataDir)
+	return asked || lostSettings || p.Node.TokenFile != ""
+}
+
+func (p *Plan) tokenFile() string { return cmp.Or(p.Node.TokenFile, p.Root+switchover.TokenFile) }
+
+func (p *Plan) planNode(ctx context.Context) (err error) {
+	switch {
+	case p.Node.InitialCluster+p.Node.DiscoverySRV+p.Node.PeerTLS.CertFile != "":
+		return switchover.ErrLayout.Errorf("this node has etcd's cluster flags instead of a token: follow docs/cluster.md#with-etcds-flags")
+	case p.ConfigFile == "":
+		return switchover.ErrLayout.Errorf("the keelson service has no configuration file")
+	case !exists(p.tokenFile()):
+		return ErrNoToken.Errorf("%s is missing: copy it from a member. If there is none, create it with: keelson token > %[1]s", p.tokenFile())
+	}
+	if err := p.observe(ctx); err != nil {
+		return err
+	}
+	if p.Job, err = p.job(); err != nil {
+		return err
+	}
+	gone, err := p.removals(p.Job)
+	if err != nil {
+		return err
+	}
+	if len(gone) < len(p.Replace) {
+		p.Notes = append(p.Notes, "--replace names a member that is not on another machine, or no longer exists.")
+	}
+	p.Waiting = p.Job == JobFound && !p.grows() || p.Job == JobKeep && !p.hasMajority()
+	if p.leavesPair(p.Job) {
+		p.Notes = append(p.Notes, "A cluster of two nodes stops if either fails, so add the third soon.")
+	}
+	settings, err := p.settings(ctx)
+	if err != nil {
+		return err
+	}
+	if err := p.planSteps(ctx, gone, settings); err != nil || !p.recovers() {
+		return err
+	}
+	return p.checkLife(ctx)
+}
+
+func (p *Plan) observe(ctx context.Context) (err error) {
+	if p.network, err = localNetwork(); err != nil {
+		return err
+	}
+	id, _, _ := raftlog.Identify(p.DataDir) // Look reports damage
+	listed, _ := raftlog.Members{Members: drivers.Members(p.DataDir)}.Member(id.Node)
+	if p.OwnURL, err = p.chooseOwnURL(ctx, listed.PeerURLs); err != nil {
+		return err
+	}
+	own := []string{p.OwnURL}
+	for _, url := range slices.Concat(listed.PeerURLs, p.Node.ListenPeerURLs) {
+		if p.network.local(ctx, url) != "" {
+			own = append(own, url)
+		}
+	}
+	for began := time.Now(); ; jobs.Sleep(ctx, time.Second) {
+		if p.View, err = p.peers.Look(ctx, own, p.targets(ctx)); err != nil {
+			return err
+		}
+		if !p.isChanging() || time.Since(began) > electionTime {
+			break
+		}
+	}
+	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return p.network.local(ctx, url) == p.OwnURL }) {
+		p.Own.PeerURLs = []string{p.OwnURL} // the list may have a name for it
+	}
+	p.seated = memberfile.IsHere(p.DataDir)
+	p.hasData = p.isNode() || p.Damage != nil
+	if !p.hasData && !p.Empty {
+		revision, err := p.Revision(ctx)
+		p.hasData = revision > 1 || err != nil // what cannot be read may be data
+	}
+	p.readOwnRevision(ctx)
+	return nil
+}
+
+// settings returns those that have to change. A member that serves at its address keeps what the operator has chosen.
+func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
+	set := func(key, value, now string) {
+		if value != now {
+			changed = append(changed, [2]string{key, value})
+		}
+	}
+	isLost := !p.Serving && len(p.PeerURLs) > 0
+	if p.Job != JobKeep || p.hasMoved() || isLost || p.Node.TokenFile == "" {
+		join := p.joinURLs(ctx)
+		if p.Job == JobFound && len(join) != len(p.PeerURLs) {
+			return nil, ErrNoAddress.Errorf("--new needs the address of every node once, including this one's, %s", hostOf(p.OwnURL))
+		}
+		set("join", strings.Join(join, ","), strings.Join(slices.Sorted(slices.Values(p.Node.Join)), ","))
+		if now := strings.Join(p.Node.ListenPeerURLs, ","); now != "" {
+			set("listen-peer-urls", p.OwnURL, now)
+		}
+		if now := strings.Join(p.Node.InitialAdvertisePeerURLs, ","); now != "" && p.network.local(ctx, now) != p.OwnURL {
+			set("initial-advertise-peer-urls", p.OwnURL, now)
+		}
+	}
+	set("cluster-size", strconv.Itoa(p.size(p.Job, p.Node.ClusterSize)), strconv.Itoa(p.Node.ClusterSize))
+	if now := p.Setting("lazy-sync"); now != "0s" { // a cluster does not support it
+		set("lazy-sync", "0s", now)
+	}
+	shared, err := p.sharedSettings()
+	if err != nil {
+		return nil, err
+	}
+	changed = append(changed, shared...)
+	if len(changed) > 0 || p.Node.TokenFile == "" { // a template may drop it
+		set("token-file", p.tokenFile(), "")
+	}
+	return changed, p.checkStart(changed)
+}
+
+// checkStart fails if the service could not work with the changed settings.
+func (p *Plan) checkStart(changed [][2]string) error {
+	if p.Job != JobAdd {
+		return p.CheckSettings(changed)
+	}
+	usesBucket := slices.ContainsFunc(slices.Collect(maps.Values(p.Settings)), objstore.IsS3)
+	if usesBucket && p.Settings[clusterspec.HasS3Keys] != "" && !p.HasS3Keys {
+		return ErrNoToken.Errorf("this machine lacks the keys of the cluster's bucket: copy %s from a member", switchover.S3EnvFile)
+	}
+	empty := [2]string{"data-dir", filepath.Join(p.DataDir, "none")} // the present data may be damaged
+	return p.CheckSettings(append(slices.Clip(changed), empty))
+}
+
+// joinURLs returns where the node is to look. It has no other address of this machine, so the node finds its own in it.
+func (p *Plan) joinURLs(ctx context.Context) []string {
+	urls := slices.Clone(p.PeerURLs)
+	if p.Job == JobKeep && len(urls) == 0 {
+		urls = slices.Clone(p.Node.Join)
+	}
+	if p.recovers() { // so that the node notices if the old cluster returns
+		urls = slices.Concat(urls, p.Node.Join, memberfile.Load(p.DataDir).PeerURLs)
+		for _, m := range p.Known {
+			if m.ID != p.Own.ID {
+				urls = append(urls, m.PeerURLs...)
+			}
+		}
+	}
+	for _, m := range p.members(p.isUp) {
+		if p.isLed() && !p.isOwn(m) {
+			urls = append(urls, m.PeerURLs...)
+		}
+	}
+	urls = slices.DeleteFunc(urls, func(url string) bool { return p.network.leadsHere(ctx, url) })
+	return slices.Compact(slices.Sorted(slices.Values(append(urls, p.OwnURL))))
+}
+
+// Run carries out the plan, and announces each step.
+func (p *Plan) Run(ctx context.Context, announce func(string)) error {
+	if p.recovers() {
+		return p.runRecovery(ctx, announce)
+	}
+	return switchover.RunSteps(ctx, p.Steps, announce)
+}
+
+// Outcome describes the node after the plan.
+func (p *Plan) Outcome() string {
+	switch {
+	case !p.concernsCluster():
+		return "Kubernetes on this machine needs no further change."
+	case p.grows():
+		return "This node serves its data as the cluster's first. The others join it once this command has run there: see keelson status."
+	case p.Job == JobFound:
+		return "The cluster forms once this command has run on all its nodes. Then check it with keelson status."
+	case p.Waiting:
+		return fmt.Sprintf("This node waits for %s. Run this command there, and then check the cluster with keelson status.\n"+
+			"If those nodes are lost for good, run keelson join --recover here.", labels(p.members(p.isAbsent)))
+	case p.Job == JobKeep, p.Job == JobAdd:
+		return "This node is a member of the cluster, at " + p.OwnURL + "."
+	}
+	return "This node serves alone. To add each further node, run this there: keelson join --rejoin " + shellquote.Word(p.OwnURL)
+}

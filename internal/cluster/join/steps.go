@@ -1,0 +1,234 @@
+package join
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
+	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/durable"
+)
+
+func (p *Plan) add(text string, do func(context.Context) error) {
+	p.Steps = append(p.Steps, switchover.Step{Text: text, Do: do})
+}
+
+// generate merges keys and values into the generated settings. An empty value unsets its key.
+func (p *Plan) generate(settings [][2]string) error { return generated.Set(p.ConfigFile, settings) }
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, os.ErrNotExist)
+}
+
+// remove is durable and idempotent.
+func remove(path string) error {
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return durable.Sync(filepath.Dir(path))
+}
+
+func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
+	for _, m := range gone {
+		p.add("remove the member "+label(m), func(ctx context.Context) error { return p.peers.Remove(ctx, p.Leader, m.ID) })
+	}
+	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
+	takesSeat := p.Job != JobAdd && p.hasMoved() && !p.seated
+	if p.Node.ForceNewCluster {
+		p.add("turn off "+forceSetting, func(context.Context) error { return p.generate([][2]string{{forceSetting, ""}}) })
+	}
+	if keepsData && p.Running && len(settings) == 0 && !takesSeat {
+		if !p.Serving && !p.Waiting {
+			return p.awaitNode(ctx, time.Now()) // it is catching up
+		}
+		return nil
+	}
+	if err := p.checkPeerPort(ctx); err != nil {
+		return err
+	}
+	p.add("stop keelson, if it runs", func(ctx context.Context) error { return p.Systemctl(ctx, "stop keelson") })
+	p.planRequest()
+	if len(settings) > 0 {
+		text := "update " + generated.Path(p.ConfigFile) + ":"
+		for _, setting := range settings {
+			text += "\n" + setting[0] + ": " + setting[1]
+		}
+		p.add(text, func(context.Context) error { return p.generate(settings) })
+	}
+	if takesSeat {
+		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error { return memberfile.Take(p.DataDir, nil) })
+	}
+	if claimed := filepath.Join(p.DataDir, layout.Claimed); p.Job != JobAdd && exists(claimed) {
+		if !p.Recover {
+			return ErrOwnData.Errorf("this node has given way to another cluster. To keep its data, stop the other nodes, and add --recover. %s",
+				rejoinHint)
+		}
+		p.add("let this node serve, although it has given way to another cluster", func(context.Context) error { return remove(claimed) })
+	}
+	if removed := filepath.Join(p.DataDir, layout.Removed); p.Job == JobKeep && p.Recover && exists(removed) {
+		p.add("let this node serve, although it was removed", func(context.Context) error { return remove(removed) })
+	}
+	switch p.Job {
+	case JobAdd:
+		p.planSnapshotDir(settings)
+		return p.planAdd()
+	case JobFound:
+		p.planFound()
+		return nil
+	case JobForce:
+		p.planForce(ctx)
+		return nil
+	case JobRestore:
+		if err := p.planRestore(ctx); err != nil {
+			return err
+		}
+	case JobResume:
+		p.add("start the cluster again from the data in "+p.DataDir, func(context.Context) error { return memberfile.Appoint(p.DataDir) })
+	case JobKeep:
+		if p.hasMoved() {
+			p.Notes = append(p.Notes, "Kubernetes' own certificates and manifests may name the old address: this command leaves them alone.")
+		}
+	}
+	p.add("enable keelson, and start it at "+p.OwnURL, p.start)
+	return nil
+}
+
+// planOwnFile protects from a template the settings that an earlier release's migration has put into the operator's file.
+func (p *Plan) planOwnFile() {
+	if stored, err := generated.Read(p.ConfigFile); err != nil || stored["token-file"].Value != "" {
+		return
+	}
+	var settings [][2]string
+	for _, key := range []string{"listen-peer-urls", "join", "cluster-size", "token-file"} {
+		settings = append(settings, [2]string{key, p.Setting(key)})
+	}
+	text := "copy the cluster's settings to " + generated.Path(p.ConfigFile)
+	p.Steps = slices.Insert(p.Steps, 0, switchover.Step{Text: text, Do: func(context.Context) error { return p.generate(settings) }})
+}
+
+// checkPeerPort finds another program on the port, such as etcd.
+func (p *Plan) checkPeerPort(ctx context.Context) error {
+	if p.Running || p.Node.TokenFile != "" && p.Systemctl(ctx, "is-active keelson") == nil {
+		return nil
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", strings.TrimPrefix(p.OwnURL, "https://"))
+	if err != nil {
+		return ErrNoAddress.Errorf("keelson cannot use its peer port: %w", err)
+	}
+	return l.Close()
+}
+
+func (p *Plan) planAdd() error {
+	if p.hasData {
+		if err := durable.CheckRoom(p.DataDir, restore.KeptBytes(p.DataDir), 0); err != nil {
+			return fmt.Errorf("cannot keep a copy of this machine's data: %w", err)
+		}
+		kept := restore.KeptName(p.DataDir, 0, "")
+		p.add("set this machine's data aside as "+kept, func(context.Context) error {
+			restore.RemoveUnfinished(p.DataDir)
+			if err := restore.KeepFiles(kept); err != nil {
+				return err
+			}
+			return restore.Empty(p.DataDir)
+		})
+		p.Notes = append(p.Notes,
+			"The old data may have writes that the cluster lacks, and has all Secrets: delete it only when you miss nothing."+p.writes())
+		if here, there := p.Sides[0], p.Sides[1]; there.Revision > 0 && (here.Revision > there.Revision || here.Left(there)) {
+			p.Notes = append(p.Notes, "The revision goes back, so restart k3s or kube-apiserver on this machine afterwards.")
+		}
+	}
+	text := "enable keelson, and join " + labels(p.members(p.isUp)) + " at " + p.OwnURL
+	if former := p.members(p.isHere); len(former) > 0 {
+		text += ", in place of " + labels(former)
+	}
+	p.add(text, func(ctx context.Context) error {
+		if len(p.Node.ListenPeerURLs)+len(p.Node.InitialAdvertisePeerURLs) == 0 {
+			return p.start(ctx)
+		}
+		// With such settings, the server takes a node beyond the size for a rehearsal.
+		if err := p.generate([][2]string{{"cluster-size", "0"}}); err != nil {
+			return err
+		}
+		failure := p.start(ctx)
+		return errors.Join(failure, p.generate([][2]string{{"cluster-size", strconv.Itoa(p.size(JobAdd, p.Node.ClusterSize))}}))
+	})
+	if p.Settings == nil {
+		p.Notes = append(p.Notes, "The cluster does not tell its settings: give this node the same backup settings and limits yourself.")
+	}
+	return nil
+}
+
+// planSnapshotDir creates the cluster's own folder, which a migration has put below k3s's directory on the other machines.
+func (p *Plan) planSnapshotDir(settings [][2]string) {
+	dir := p.Setting("snapshot-dir")
+	for _, setting := range settings {
+		if setting[0] == "snapshot-dir" {
+			dir = cmp.Or(setting[1], dir)
+		}
+	}
+	if p.lacksSnapshotDir(dir) {
+		p.add("create "+dir, func(ctx context.Context) error { return p.MakeDirectory(ctx, dir) })
+	}
+}
+
+func (p *Plan) lacksSnapshotDir(dir string) bool {
+	return filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), switchover.SnapshotFolder) && !exists(p.Root+dir)
+}
+
+func (p *Plan) start(ctx context.Context) error {
+	if err := restore.MakeDirectory(p.DataDir, p.User); err != nil {
+		return err
+	}
+	if err := p.grantFiles(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := p.Systemctl(ctx, "enable --now --no-block keelson"); err != nil {
+		return err
+	}
+	return p.awaitNode(ctx, began)
+}
+
+// awaitNode returns once the node serves, or if it has to wait for others, once it answers them.
+func (p *Plan) awaitNode(ctx context.Context, began time.Time) error {
+	var failure error
+	err := p.Await(ctx, "keelson", func() error {
+		note := startup.Read(p.Socket())
+		if note.Failed.After(began) {
+			failure = fmt.Errorf("keelson cannot start: %s", note.Failure)
+			return nil
+		}
+		if running, serving := p.peers.State(ctx, p.OwnURL); serving || running && p.Waiting {
+			return nil
+		}
+		return errors.New(cmp.Or(note.Waiting, "it does not serve yet: see keelson status"))
+	})
+	return cmp.Or(failure, err)
+}
+
+// grantFiles gives the service what root has copied or written.
+func (p *Plan) grantFiles(ctx context.Context) error {
+	paths := []string{p.tokenFile()}
+	if exists(p.DataDir) {
+		paths = append(paths, p.DataDir)
+	}
+	if err := os.Chmod(p.tokenFile(), 0o600); err != nil {
+		return err
+	}
+	return p.ExecAll(ctx, append([]string{"chown", "-RH", p.User + ":"}, paths...))
+}
