@@ -37,8 +37,8 @@ var unpaced = map[string][]string{
 	"another function paces the writes": {
 		"internal/backup/copies/copies.go rewriteSnapshot",
 		"internal/backup/savefile/savefile.go Write",
+		"internal/cli/backup/snapshot_save.go writeData",
 		"internal/cli/transfer/export.go exportToFile",
-		"internal/cli/transfer/snapshot_save.go writeData",
 		"internal/cli/transfer/tenant.go backup",
 		"pkg/snapshot/aside.go File",
 		"pkg/space/file.go allocate",

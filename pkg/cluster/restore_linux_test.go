@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
@@ -67,11 +67,11 @@ func TestLostNodesReturn(t *testing.T) {
 	a.refuses("takes this node for")
 }
 
-// keelson links only the commands that move data, so that a change to another one does not repeat this package's tests.
+// keelson links only the backup commands, so that a change to another one does not repeat this package's tests.
 func keelson(t *testing.T, args ...string) {
 	t.Helper()
 	c := &cobra.Command{Use: "keelson"}
-	c.AddCommand(transfer.Commands(nil)...)
+	c.AddCommand(backup.Commands(nil)...)
 	c.SetArgs(args)
 	testaid.Must(t, c.ExecuteContext(t.Context()))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
 	"github.com/keelson-io/keelson/internal/cli/kinemode"
 	"github.com/keelson-io/keelson/internal/cli/migrate"
@@ -163,6 +164,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	}
 	setHelp(root, c.Groups(), &helpAll)
 	root.AddCommand(status.Commands(environ)...)
+	root.AddCommand(backup.Commands(environ)...)
 	root.AddCommand(transfer.Commands(environ)...)
 	root.AddCommand(inspect.Commands(environ)...)
 	root.AddCommand(modify.Commands(environ)...)

@@ -70,7 +70,8 @@ func TestPlaceNamesOneFlag(t *testing.T) {
 func TestNobodyElseNamesThem(t *testing.T) {
 	const pkg = "github.com/keelson-io/keelson/pkg/"
 	for _, user := range []string{"embed", "cmd", "config", "server", "store", "check", "backup", "snapshot", "snapshot/datalog",
-		"../internal/cli", "../internal/cli/inspect", "../internal/cli/modify", "../internal/cli/serve", "../internal/cli/transfer"} {
+		"../internal/cli", "../internal/cli/inspect", "../internal/cli/modify", "../internal/cli/serve", "../internal/cli/transfer",
+		"../internal/cli/backup", "../internal/cli/copying"} {
 		p, err := build.ImportDir(filepath.Join("..", user), 0)
 		if err != nil {
 			t.Fatal(err)

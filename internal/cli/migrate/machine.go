@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
 	"github.com/keelson-io/keelson/internal/kube/client"
@@ -88,8 +89,8 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			return s.Revision, err
 		},
 		Node: server.Cluster, Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
-		Catalog: transfer.ServiceBackups, HasS3Keys: s3config.HasKeys(service.Environ) || flags.Flags.Changed("snapshot-s3-env-file"),
-		OpenStore: transfer.ServiceStore,
+		Catalog: backup.ServiceBackups, HasS3Keys: s3config.HasKeys(service.Environ) || flags.Flags.Changed("snapshot-s3-env-file"),
+		OpenStore: backup.ServiceStore,
 		IsBlank: func(ctx context.Context) bool {
 			reset := lineage.Load(dir)
 			if reset.Began != lineage.Reset {
@@ -99,7 +100,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			return err == nil && s.Revision == reset.Revision
 		},
 		CheckBackups: func(ctx context.Context, id string) error {
-			other, err := transfer.OtherStore(ctx, id)
+			other, err := backup.OtherStore(ctx, id)
 			if other != "" {
 				return switchover.ErrBackups.Errorf("keelson's backup location has %s", other)
 			}
@@ -145,6 +146,7 @@ func execute(ctx context.Context, args ...string) (string, error) {
 	}
 	var out strings.Builder
 	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	root.AddCommand(backup.Commands(nil)...)
 	root.AddCommand(transfer.Commands(nil)...)
 	root.SetArgs(args[1:])
 	root.SetOut(&out)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -103,22 +104,22 @@ func exportDryRun(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, f
 	if err != nil {
 		return err
 	}
-	return cmp.Or(errors.Join(dryRun(ctx, cmd, from, src, nil), src.Close()), wouldRefuse(refused))
+	return cmp.Or(errors.Join(dryRun(ctx, cmd, from, src, nil), src.Close()), copying.WouldRefuse(refused))
 }
 
 // exportToFile writes a snapshot.
 func exportToFile(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags, from cli.Location, path, version string, force bool) error {
-	var count *tally
+	var count *copying.Tally
 	_, err := savefile.Write(path, force, func(part *os.File) error {
 		src, err := a.Open(ctx, cmd, from, false)
 		if err != nil {
 			return err
 		}
-		count, err = writeSnapshot(ctx, cmd, src, part, version, "exporting")
+		count, err = copying.WriteSnapshot(ctx, cmd, src, part, version, "exporting")
 		return err
 	})
 	if err != nil {
-		return interrupted(ctx, err, path)
+		return copying.Interrupted(ctx, err, path)
 	}
 	printCopied(cmd, from, count)
 	return nil
@@ -158,7 +159,7 @@ func exportToServer(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags,
 		return err
 	}
 	defer func() { err = errors.Join(err, src.Close()) }()
-	count, err := copyAll(ctx, cmd, src, sink, "reading")
+	count, err := copying.Copy(ctx, cmd, src, sink, "reading")
 	switch {
 	case errors.Is(err, remote.ErrDifferent):
 		return err
@@ -168,6 +169,6 @@ func exportToServer(ctx context.Context, cmd *cobra.Command, a *cli.AccessFlags,
 		return fmt.Errorf("%s: %w; use --existing to continue from there", to, err)
 	}
 	cli.Printf(cmd, "%s has the live data of %s, with new revisions: %d keys, %d leases; %s",
-		to, from, count.keys, len(count.state.Leases), time.Since(count.began).Round(10*time.Millisecond))
+		to, from, count.Keys, len(count.State.Leases), time.Since(count.Began).Round(10*time.Millisecond))
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -97,26 +98,26 @@ func newImport(environ []string) *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, src.Close()) }()
 		refused = cmp.Or(refused, to.CheckSpace(src.State()))
-		var old replaced
+		var old copying.Replaced
 		if flags.force {
-			old = inspectReplaced(ctx, cmd, to)
-			warnIfMember(cmd, to.Directory())
-			warnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision, "which no snapshot contains")
+			old = copying.InspectReplaced(ctx, cmd, to)
+			copying.WarnIfMember(cmd, to.Directory())
+			copying.WarnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision, "which no snapshot contains")
 		}
 		if flags.dryRun {
-			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), wouldRefuse(refused))
+			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), copying.WouldRefuse(refused))
 		}
 		if refused != nil {
 			return refused
 		}
 		defer func() { err = errors.Join(err, restore.GiveToOwner(to.Data, "")) }()
-		count, err := copyAll(ctx, cmd, src, sink, "importing")
+		count, err := copying.Copy(ctx, cmd, src, sink, "importing")
 		if err != nil {
 			return to.Explain(err)
 		}
 		printCopied(cmd, from, count)
-		warnOfQuota(cmd, count, 0)
-		warnIfAuthOff(cmd, old, false, src)
+		copying.WarnOfQuota(cmd, count, 0)
+		copying.WarnIfAuthOff(cmd, old, false, src)
 		for _, a := range sink.Dropped() {
 			cli.Warnf(cmd, "the alarm %s of member %x was not imported: a server raises it again if necessary", pb.AlarmType(a.Alarm), a.Member)
 		}
@@ -162,7 +163,7 @@ func importPurges(ctx context.Context, cmd *cobra.Command, from restore.Source, 
 	if !from.Origin.Exists() {
 		return nil
 	}
-	lost := findPurges(ctx, cmd, new(restore.Job), from)
+	lost := copying.FindPurges(ctx, cmd, new(restore.Job), from)
 	if len(lost) == 0 {
 		return nil
 	}

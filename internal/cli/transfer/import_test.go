@@ -256,3 +256,16 @@ func TestMovePasswords(t *testing.T) {
 		}
 	}
 }
+
+func TestExportConflictAdvice(t *testing.T) {
+	t.Parallel()
+	from, to := clitest.NewStore(t), clitest.NewStore(t)
+	from.Set("/k", "v")
+	testaid.Must(t, errors.Join(clitest.ErrOf(from.RoleAdd(t.Context(), "ours")), clitest.ErrOf(to.RoleAdd(t.Context(), "theirs"))))
+	args := []string{"export", "--from", from.Endpoint, "--to", to.Endpoint}
+	clitest.Prints(t, clitest.ExitFailed, strings.Join(args, " "), "remove them there")
+	testaid.Must(t, clitest.ErrOf(to.RoleDelete(t.Context(), "theirs")))
+	clitest.MustRun(t, args...)
+	testaid.Must(t, clitest.ErrOf(to.RoleGet(t.Context(), "ours")))
+	clitest.Finds(t, to.Endpoint, "v", "get", "/k")
+}

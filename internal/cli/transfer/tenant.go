@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/internal/migrate/tenant"
@@ -240,16 +241,16 @@ func (c *tenantCommand) backup(ctx context.Context) error {
 	if strings.Contains(file, "://") {
 		return config.Usagef("name a file, not a URL: %s", c.cmd.UseLine())
 	}
-	var count *tally
+	var count *copying.Tally
 	size, err := savefile.Write(file, c.force, func(part *os.File) error {
 		src, err := c.server.Backup(ctx, name, snapshot.Aside{Beside: filepath.Dir(file)})
 		if err == nil {
-			count, err = writeSnapshot(ctx, c.cmd, src, part, etcdfile.DefaultVersion, "saving")
+			count, err = copying.WriteSnapshot(ctx, c.cmd, src, part, etcdfile.DefaultVersion, "saving")
 		}
 		return err
 	})
 	if err == nil {
-		cli.Printf(c.cmd, "saved tenant %s to %s: %s, revision %d, %d keys", name, file, printable.Bytes(size), count.state.Revision, count.keys)
+		cli.Printf(c.cmd, "saved tenant %s to %s: %s, revision %d, %d keys", name, file, printable.Bytes(size), count.State.Revision, count.Keys)
 	}
 	return err
 }

@@ -1,15 +1,14 @@
-// Package transfer implements the commands that copy, compare or recover data: import,
-// export, restore, snapshot, verify, check, repair and tenant.
+// Package transfer implements the commands that copy or compare data: import, export, verify and tenant.
 package transfer
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -18,7 +17,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands(environ []string) []*cobra.Command {
-	return []*cobra.Command{newRecovery(environ), newReset(environ), newSnapshot(environ), newImport(environ), newExport(environ), newVerify(environ), newCheck(environ), newRepair(environ), newTenant(environ)}
+	return []*cobra.Command{newImport(environ), newExport(environ), newVerify(environ), newTenant(environ)}
 }
 
 // warnIfNodeData warns if a migration reads the data directory of a cluster node: only the
@@ -32,29 +31,20 @@ func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
 	}
 }
 
-// copyAll copies everything from src to sink. If sink is nil, it only counts.
-func copyAll(ctx context.Context, cmd *cobra.Command, src snapshot.Source, sink snapshot.Sink, verb string) (*tally, error) {
-	count := newTally(sink)
-	bar := cli.StartProgress(cmd.ErrOrStderr(), verb, src.State().Records)
-	_, err := snapshot.Copy(ctx, count, src, bar.Report)
-	bar.End()
-	return count, err
-}
-
 // dryRun reads everything and prints how much it is. sink writes nothing, and is nil for an export.
 func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, sink snapshot.Sink) error {
-	count, err := copyAll(ctx, cmd, src, sink, "reading")
+	count, err := copying.Copy(ctx, cmd, src, sink, "reading")
 	if err == nil {
-		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s", from, count.State.Revision, count.State.Compacted, count)
 		if sink != nil {
-			warnOfQuota(cmd, count, 0)
+			copying.WarnOfQuota(cmd, count, 0)
 		}
 	}
 	return err
 }
 
-func printCopied(cmd *cobra.Command, from cli.Location, count *tally) {
-	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s", from, count.state.Revision, count.state.Compacted, count)
+func printCopied(cmd *cobra.Command, from cli.Location, count *copying.Tally) {
+	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s", from, count.State.Revision, count.State.Compacted, count)
 }
 
 // copyFlags say where data comes from and where it goes.
@@ -116,13 +106,4 @@ func flagLocation(cmd *cobra.Command, flag, text string, environ []string) (cli.
 		return cli.ParseSource(text)
 	}
 	return cli.ParseLocation(text)
-}
-
-// wouldRefuse returns the error of a dry run that has read everything, but would not be
-// allowed to write.
-func wouldRefuse(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("the command would currently be refused: %w", err)
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -75,7 +76,7 @@ func (c *contents) add(r *eventlog.Record) {
 // String returns a summary with counts.
 func (c *contents) String() string {
 	return fmt.Sprintf("revision %d, compacted %d: %d keys, %d versions, %d leases%s, %s",
-		c.state.Revision, c.state.Compacted, len(c.keys), c.versions, len(c.state.Leases), accountsOf(c.state), printable.Bytes(c.bytes))
+		c.state.Revision, c.state.Compacted, len(c.keys), c.versions, len(c.state.Leases), copying.AccountsOf(c.state), printable.Bytes(c.bytes))
 }
 
 // compareContents calls differ for each difference, in the order of keys. Without

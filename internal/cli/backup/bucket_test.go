@@ -1,0 +1,69 @@
+package backup_test
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/s3test"
+)
+
+// TestCommandsFindServiceBucket is not parallel, since it replaces installed.Root.
+func TestCommandsFindServiceBucket(t *testing.T) {
+	storage, dir := s3test.Start(t, false), t.TempDir()
+	file := testaid.Path("pkg/snapshot/etcdfile/testdata/etcd-3.7.3.db")
+	data, err := os.ReadFile(file)
+	testaid.Must(t, err)
+	_, err = storage.Backend.PutObject(s3test.Bucket, "a/b.db", map[string]string{"Last-Modified": "Wed, 01 Jan 2020 00:00:00 GMT"}, bytes.NewReader(data), int64(len(data)), nil)
+	testaid.Must(t, err)
+	unit, err := os.ReadFile(testaid.Path("packaging/systemd/keelson.service"))
+	testaid.Must(t, err)
+
+	// If a command ignored the service's settings, this endpoint would keep it from asking Amazon.
+	t.Setenv("AWS_ENDPOINT_URL_S3", "unset://")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
+	machine := installed.Root
+	t.Cleanup(func() { installed.Root = machine })
+	installed.Root = fstest.MapFS{
+		"etc/systemd/system/keelson.service": {Data: unit},
+		"etc/systemd/system/keelson.service.d/a.conf": {Data: []byte("ExecStart=\nExecStart=keelson --data-dir=" + dir +
+			" --continuous-backup=s3://backups/log --snapshot-s3-endpoint=" + storage.URL)},
+		"etc/keelson/s3.env": {Data: []byte("\ufeffexport AWS_ACCESS_KEY_ID=" + s3test.AccessKey + "\r\nexport AWS_SECRET_ACCESS_KEY='x'\r\nAWS_ENDPOINT_URL_S3=unset://")},
+	}
+	for _, command := range []string{
+		"snapshot status URL", "snapshot restore URL --data-dir=" + dir + "/restored", "import --from=URL --to=" + dir + "/imported",
+		"verify URL " + file, "ls -A --from=URL",
+	} {
+		t.Setenv("AWS_ACCESS_KEY_ID", "")
+		clitest.MustRun(t, strings.Fields(strings.ReplaceAll(command, "URL", "s3://backups/a/b.db"))...)
+	}
+	for key, url := range map[string]string{"": "s3://other/a/b.db", "own": "s3://backups/a/b.db"} {
+		t.Setenv("AWS_ACCESS_KEY_ID", key)
+		refusedInProcess(t, "snapshot status "+url, "the endpoint is not a URL")
+	}
+}
+
+func TestMalformedS3VariableIsNamed(t *testing.T) {
+	t.Setenv("AWS_ENDPOINT_URL_S3", "unset://")
+	t.Setenv("KEELSON_SNAPSHOT_S3_HOST_STYLE", "perhaps")
+	for _, command := range []string{
+		"snapshot status s3://backups/a/b.db", "snapshot list s3://backups/a", "ls -A --from=s3://backups/a",
+		"import --from=s3://backups/a/b.db --to=" + t.TempDir(),
+	} {
+		refusedInProcess(t, command, "KEELSON_SNAPSHOT_S3_HOST_STYLE")
+	}
+}
+
+// refusedInProcess expects a usage error. Unlike a child, the command sees this test's variables.
+func refusedInProcess(t *testing.T, command, want string) {
+	t.Helper()
+	_, stderr, code := clitest.Run(t, nil, strings.Fields(command)...)
+	if code != clitest.ExitUsage || !strings.Contains(stderr, want) {
+		t.Errorf("keelson %s: exit code %d, want a usage error with %q:\n%s", command, code, want, stderr)
+	}
+}
