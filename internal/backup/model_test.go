@@ -125,7 +125,7 @@ func TestAnonymousContainer(t *testing.T) {
 	if _, _, err := w.start(s); advice.CodeOf(err) != service.ErrForeign {
 		t.Fatalf("the start ends with %v", err)
 	}
-	if _, refusal, _ := clitest.Run(t, nil, append([]string{"reset", "--yes"}, w.flags(s, 0)...)...); !strings.Contains(refusal, "first set") {
+	if _, refusal, _ := w.run(s, 0, "reset --yes"); !strings.Contains(refusal, "first set") {
 		t.Fatalf("the reset says %q", refusal)
 	}
 	w.newMachine(s)

@@ -74,7 +74,7 @@ func TestRollback(t *testing.T) {
 		stop()
 		command := regexp.MustCompile(`keelson (restore \S+ ?` + regexp.QuoteMeta(strings.Fields(source)[0]) + `)`)
 		advised := command.FindStringSubmatch(strings.Join(strings.Fields(status), " "))[1]
-		_, refusal, code := clitest.Run(w.T, nil, append([]string{"restore", "--yes"}, w.flags(s, 0)...)...)
+		_, refusal, code := w.run(s, 0, "restore --yes")
 		if code == clitest.ExitOK || !testaid.Shows(w.T, refusal, advised, "since the rollback") {
 			w.Fatalf("restore does not offer both states: %s", refusal)
 		}

@@ -23,10 +23,10 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
@@ -38,17 +38,6 @@ import (
 
 // modelRetention is how many snapshots a site keeps.
 const modelRetention = 3
-
-// A machine name with commas lists the facts of a made-up machine.
-func init() {
-	probe := lineage.Probe
-	lineage.Probe = func(name string) (lineage.Machine, bool) {
-		if f := strings.Split(name, ","); len(f) > 1 {
-			return lineage.Machine{Host: f[0], ID: f[1], FileSystem: f[2], Addresses: strings.Fields(f[3])}, true
-		}
-		return probe(name)
-	}
-}
 
 // inEachWorld runs a test with each kind of backup on each datastore.
 func inEachWorld(t *testing.T, datastores []string, test func(*world)) {
@@ -197,13 +186,27 @@ func (w *world) database(s *modelSite) string {
 
 func (w *world) location(s *modelSite) string { return "s3://backups/" + w.Name() + "/" + s.prefix }
 
-func (w *world) flags(s *modelSite, node int) []string {
-	location, id := w.location(s), s.id+",ext4"
-	if s.id == "" {
-		id = w.name("boot") + ",tmpfs"
+// host returns the machine of a node.
+func (w *world) host(s *modelSite, node int) system.Host {
+	id, fileSystem, root := s.id, "ext4", filepath.Join(w.dir, w.name("root"))
+	if id == "" {
+		id, fileSystem = w.name("boot"), "tmpfs"
 	}
+	testaid.WriteFiles(w, root, map[string]string{
+		"etc/machine-id": id, "proc/self/mounts": "root / " + fileSystem, "dev/shm/.keep": "",
+		"sys/class/net/eth0/device": "", "sys/class/net/eth0/address": s.adapter, "sys/class/net/eth0/addr_assign_type": "0",
+	})
+	return system.Rooted(fmt.Sprint(s.machine, "-", node), root)
+}
+
+// run runs a command on the machine of a node, with its settings.
+func (w *world) run(s *modelSite, node int, command string) (stdout, stderr string, code int) {
+	return clitest.RunOn(w.T, w.host(s, node), nil, append(strings.Fields(command), w.flags(s, node)...)...)
+}
+
+func (w *world) flags(s *modelSite, node int) []string {
+	location := w.location(s)
 	flags := []string{
-		fmt.Sprintf("--machine-name=%s-%d,%s,%s", s.machine, node, id, s.adapter),
 		fmt.Sprintf("--data-dir=%s/%s/%d", w.dir, s.place, node),
 		fmt.Sprintf("--listen-client-urls=unix://%s/%s-%d.sock", w.dir, s.machine, node),
 		fmt.Sprint("--snapshot-retention=", modelRetention), "--snapshot-schedule=@every 1s", "--snapshot-dir=" + location + "/daily",
@@ -225,7 +228,7 @@ func (w *world) flags(s *modelSite, node int) []string {
 // recover runs restore or reset, and the command that they print for the other nodes. If restore cannot
 // choose, the operator starts over.
 func (w *world) recover(s *modelSite, command string) {
-	out, errs, code := clitest.Run(w.T, nil, append(strings.Fields(command+" --yes"), w.flags(s, 0)...)...)
+	out, errs, code := w.run(s, 0, command+" --yes")
 	w.Logf("%s\n%s%s", command, out, errs)
 	switch {
 	case code != 0 && command == "restore" && strings.Contains(errs, "keelson restore SOURCE"):
@@ -235,7 +238,9 @@ func (w *world) recover(s *modelSite, command string) {
 		w.FailNow()
 	}
 	for node := 1; node < w.nodes; node++ {
-		clitest.MustRun(w.T, append([]string{"restore", "--rejoin", "--yes"}, w.flags(s, node)...)...)
+		if _, errs, code := w.run(s, node, "restore --rejoin --yes"); code != 0 {
+			w.Fatal(errs)
+		}
 	}
 	s.want = ""
 	if command == "reset" {
@@ -258,7 +263,7 @@ func (w *world) start(s *modelSite) (endpoint string, stop func(), _ error) {
 	for node := range servers {
 		settings := cli.AddDataFlags(new(cobra.Command))
 		testaid.Must(w, errors.Join(settings.Flags.Parse(w.flags(s, node)), settings.Config.Read(settings.Flags, nil)))
-		settings.Config.Server.Logger = testaid.NoLog()
+		settings.Config.Server.Logger, settings.Config.Server.Host = testaid.NoLog(), w.host(s, node)
 		starting.Go(func() {
 			server, err := embed.Start(ctx, settings.Config.Server)
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -44,16 +45,17 @@ type secondFlags struct{ cacert, cert, key, user, password string }
 const EtcdctlPrefix = "ETCDCTL_"
 
 // Complete fills unset flags from the environment.
-func (a *AccessFlags) Complete(f *pflag.FlagSet, environ []string) error {
+func (a *AccessFlags) Complete(cmd *cobra.Command, environ []string) error {
 	if a.typed != nil { // a command may open its sources again
 		return nil
 	}
+	a.Host = HostOf(cmd.Context())
 	a.typed = new(a.Config)
 	a.to.password = LookupEnviron(environ, config.EnvPrefix+"TO_PASSWORD")
 	if name, password, ok := strings.Cut(a.to.user, ":"); ok {
 		a.to.user, a.to.password = name, password
 	}
-	return a.ServerFlags.Complete(f, environ)
+	return a.ServerFlags.Complete(cmd, environ)
 }
 
 // WithoutVariables returns the flags without the values of etcdctl's variables.
@@ -66,9 +68,9 @@ func (a *AccessFlags) WithoutVariables() *AccessFlags {
 }
 
 // DefaultAccess returns the defaults, for a command that lacks these flags.
-func DefaultAccess() *AccessFlags {
+func DefaultAccess(h system.Host) *AccessFlags {
 	a := &AccessFlags{}
-	a.DialTimeout = dialTimeout
+	a.DialTimeout, a.Host = dialTimeout, h
 	return a
 }
 

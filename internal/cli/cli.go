@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
@@ -57,6 +56,7 @@ func (warningFormatter) Format(e *logrus.Entry) ([]byte, error) {
 func Interruptible(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr())))
 	ctx = objstore.Patient(ctx, func(message string) { Notef(cmd, "%s", message) })
+	signal := HostOf(ctx).Signals()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // under nohup, a closing terminal does not interrupt

@@ -47,7 +47,7 @@ func TestSecondServer(t *testing.T) {
 		cmd := &cobra.Command{}
 		access := AddAccessFlags(cmd, true)
 		testaid.Must(t, cmd.ParseFlags(c.args))
-		testaid.Must(t, access.Complete(cmd.Flags(), environ))
+		testaid.Must(t, access.Complete(cmd, environ))
 		access.TwoServers = c.both
 		first, second := access.ClientConfig(false), access.ClientConfig(true)
 		if first.User != "first" || first.Password != "secret" || first.DialTimeout != 70*time.Millisecond || !first.InsecureSkipTLSVerify {

@@ -77,7 +77,7 @@ func (s *ServerFlags) AddWithEndpoints(f *pflag.FlagSet) {
 // FindEndpoints cleans up the endpoints that the user has named, or selects the nearest server.
 func (s *ServerFlags) FindEndpoints(ctx context.Context, cmd *cobra.Command, usual string) error {
 	if !cmd.Flags().Changed("endpoints") {
-		s.Endpoints = []string{NearestServer(ctx, s.Config, usual, PackagedServer)}
+		s.Endpoints = []string{NearestServer(ctx, s.Config, usual, PackagedServer(s.Host))}
 	}
 	if len(s.Endpoints) == 0 {
 		return config.Usagef("--endpoints is empty: name a server's client URL")
@@ -98,8 +98,10 @@ func (s *ServerFlags) Changed(cmd *cobra.Command) bool {
 	return slices.ContainsFunc(serverFlagNames, cmd.Flags().Changed)
 }
 
-// Complete fills unset flags from etcdctl's variables.
-func (s *ServerFlags) Complete(f *pflag.FlagSet, environ []string) error {
+// Complete fills unset flags from etcdctl's variables, and sets the Host.
+func (s *ServerFlags) Complete(cmd *cobra.Command, environ []string) error {
+	s.Host = HostOf(cmd.Context())
+	f := cmd.Flags()
 	// As in etcdctl, a name may contain a colon if it comes with a password. A variable does not override --user=name:password.
 	whole := f.Changed("password") || !f.Changed("user") && LookupEnviron(environ, EtcdctlPrefix+"PASSWORD") != ""
 	for _, name := range serverFlagNames {

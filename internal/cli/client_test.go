@@ -3,7 +3,7 @@ package cli
 import (
 	"testing"
 
-	"github.com/spf13/pflag"
+	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -17,10 +17,11 @@ func TestUserWithColon(t *testing.T) {
 		{nil, []string{"ETCDCTL_USER=root:pw"}, []string{"root", "pw"}},
 	} {
 		var s ServerFlags
-		f := pflag.NewFlagSet("", pflag.ContinueOnError)
-		s.Add(f)
-		testaid.Must(t, f.Parse(c.args))
-		if testaid.Must(t, s.Complete(f, c.environ)); s.User != c.want[0] || s.Password != c.want[1] {
+		cmd := new(cobra.Command)
+		s.Add(cmd.Flags())
+		testaid.Must(t, cmd.Flags().Parse(c.args))
+		testaid.Must(t, s.Complete(cmd, c.environ))
+		if s.User != c.want[0] || s.Password != c.want[1] {
 			t.Errorf("%+v: user %q, password %q", c, s.User, s.Password)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -22,8 +24,8 @@ const (
 	DefaultServer  = "http://" + DefaultAddress
 )
 
-// PackagedServer is the address of the packaged service; see packaging/keelson.yaml.
-const PackagedServer = "unix:///run/keelson/keelson.sock"
+// PackagedServer returns the address of the packaged service; see packaging/keelson.yaml.
+func PackagedServer(h system.Host) string { return "unix://" + h.Path("/run/keelson/keelson.sock") }
 
 // NearestServer returns the default server: packaged if its socket exists, unless keelson answers at usual and may be
 // the service. An etcd often listens there during a migration. c provides the TLS settings.
@@ -31,15 +33,15 @@ func NearestServer(ctx context.Context, c remote.Config, usual, packaged string)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if socketExists(packaged) {
-		if !excludesUsual(usual, packaged) && probe.IsKeelson(ctx, c, usual) {
+		if !excludesUsual(c.Host, usual, packaged) && probe.IsKeelson(ctx, c, usual) {
 			return usual
 		}
 		return packaged
 	}
-	if _, err := os.Stat(packagedSettings); err == nil && refuses(ctx, usual) {
+	if _, err := os.Stat(c.Host.Path(installed.PackagedConfig)); err == nil && refuses(ctx, c.Host, usual) {
 		return packaged // so that errors name the stopped service
 	}
-	if excludesUsual(usual, packaged) && probe.IsKeelson(ctx, c, usual) {
+	if excludesUsual(c.Host, usual, packaged) && probe.IsKeelson(ctx, c, usual) {
 		return packaged
 	}
 	return usual
@@ -47,8 +49,8 @@ func NearestServer(ctx context.Context, c remote.Config, usual, packaged string)
 
 // excludesUsual reports whether the installed service is in use, and listens at packaged but not on the port of usual.
 // A keelson there is then another server, such as one that was started by mistake.
-func excludesUsual(usual, packaged string) bool {
-	service, server := installedServer()
+func excludesUsual(h system.Host, usual, packaged string) bool {
+	service, server := installedServer(h)
 	if service == nil || !slices.Contains(server.ListenClientURLs, packaged) {
 		return false
 	}
@@ -58,7 +60,7 @@ func excludesUsual(usual, packaged string) bool {
 }
 
 // ServiceRuns reports whether the packaged service has its socket.
-func ServiceRuns() bool { return socketExists(PackagedServer) }
+func ServiceRuns(h system.Host) bool { return socketExists(PackagedServer(h)) }
 
 // socketExists also counts a socket that this user may not see.
 func socketExists(url string) bool {
@@ -66,11 +68,8 @@ func socketExists(url string) bool {
 	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
-// packagedSettings exists if the service is installed. Tests change it.
-var packagedSettings = "/etc/keelson/keelson.yaml"
-
-func refuses(ctx context.Context, url string) bool {
-	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", strings.TrimPrefix(url, "http://"))
+func refuses(ctx context.Context, h system.Host, url string) bool {
+	conn, err := h.OS().Dial(ctx, net.Dialer{Timeout: time.Second}, "tcp", strings.TrimPrefix(url, "http://"))
 	if err == nil {
 		_ = conn.Close()
 	}

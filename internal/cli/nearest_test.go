@@ -2,18 +2,17 @@ package cli
 
 import (
 	"io"
-	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/fstest"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -42,18 +41,17 @@ func TestNearestServer(t *testing.T) {
 	locked := serve("", grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return rpctypes.ErrGRPCUserEmpty }))
 	socket := filepath.Join(t.TempDir(), "k.sock")
 	packaged := "unix://" + socket
+	root := t.TempDir()
 	is := func(when, usual, want string) {
 		t.Helper()
-		if got := NearestServer(t.Context(), remote.Config{}, usual, packaged); got != want {
+		if got := NearestServer(t.Context(), remote.Config{Host: system.Rooted("", root)}, usual, packaged); got != want {
 			t.Errorf("%s: %s, want %s", when, got, want)
 		}
 	}
 	closed := httptest.NewServer(nil)
 	closed.Close()
-	defer func(path string) { packagedSettings = path }(packagedSettings)
-	packagedSettings = socket + ".yaml"
 	is("nothing", closed.URL, closed.URL)
-	testaid.Must(t, os.WriteFile(packagedSettings, nil, 0o600))
+	testaid.WriteFiles(t, root, map[string]string{installed.PackagedConfig: ""})
 	is("a stopped service", closed.URL, packaged)
 	is("only etcd", etcd, etcd)
 	testaid.Must(t, os.WriteFile(socket, nil, 0o600))
@@ -64,10 +62,9 @@ func TestNearestServer(t *testing.T) {
 	is("beside a keelson that requires a login", locked, locked)
 
 	data := t.TempDir()
-	defer func(root fs.FS) { installed.Root = root }(installed.Root)
 	install := func(urls string) {
 		unit := "ExecStart=keelson --data-dir=" + data + " --listen-client-urls=" + urls
-		installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte(unit)}}
+		testaid.WriteFiles(t, root, map[string]string{"etc/systemd/system/keelson.service": unit})
 	}
 	install(packaged + "," + older)
 	is("the service's own port", older, older)
@@ -85,7 +82,7 @@ func TestPackagedServer(t *testing.T) {
 	t.Parallel()
 	settings, err := os.ReadFile("../../packaging/keelson.yaml")
 	testaid.Must(t, err)
-	if !strings.Contains(string(settings), "\nlisten-client-urls: "+PackagedServer+"\n") {
-		t.Errorf("%s is not in packaging/keelson.yaml", PackagedServer)
+	if !strings.Contains(string(settings), "\nlisten-client-urls: "+PackagedServer(system.Host{})+"\n") {
+		t.Errorf("%s is not in packaging/keelson.yaml", PackagedServer(system.Host{}))
 	}
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"regexp"
@@ -9,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -21,7 +21,9 @@ func (d *DataFlags) WithS3(ctx context.Context) context.Context {
 	return context.WithValue(ctx, s3Key{}, d.s3Options())
 }
 
-func (d *DataFlags) s3Options() s3config.Options { return service.S3Options(&d.Config.Server.Backup) }
+func (d *DataFlags) s3Options() s3config.Options {
+	return service.S3Options(d.Config.Server.Host, &d.Config.Server.Backup)
+}
 
 // UsesBucket reports whether the server keeps backups in the bucket of an s3:// URL. For another
 // bucket, its settings could lead to the wrong provider.
@@ -53,10 +55,12 @@ func S3Options(ctx context.Context, location string) (opt s3config.Options, err 
 		return opt, err
 	}
 	given, _ := ctx.Value(s3Key{}).(s3config.Options)
-	opt = cmp.Or(given, opt)
-	if opt == (s3config.Options{}) {
-		opt = adoptS3(location)
+	if given.IsSet() {
+		opt = given
+	} else if !opt.IsSet() {
+		opt = adoptS3(HostOf(ctx), location)
 	}
+	opt.Host = HostOf(ctx)
 	resolved, _ := opt.Resolve() // opening the location reports an error
 	if _, err := os.ReadFile(resolved.Bundle); err != nil && resolved.Bundle != "" {
 		opt.CAFile = resolved.Bundle // unlike a server, a command reports that it is unreadable
@@ -78,9 +82,9 @@ func SelectsStorage(pair string) bool { return storageVariable.MatchString(pair)
 
 // adoptS3 exports the installed service's credentials and returns its settings, if they are for this
 // bucket and the user has set none.
-func adoptS3(location string) (none s3config.Options) {
+func adoptS3(h system.Host, location string) (none s3config.Options) {
 	d := NewDataFlags()
-	unit, environ, err := d.FindService(nil)
+	unit, environ, err := d.FindService(h, nil)
 	if unit == nil || err != nil || d.Config.Read(d.Flags, environ) != nil || !d.UsesBucket(location) {
 		return none
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -22,12 +23,12 @@ import (
 )
 
 // FindService returns the installed service, unless the user has named other data, and environ with its flags and variables.
-func (d *DataFlags) FindService(environ []string) (*installed.Service, []string, error) {
+func (d *DataFlags) FindService(h system.Host, environ []string) (*installed.Service, []string, error) {
 	given := func(value, variable string) string {
 		return cmp.Or(value, LookupEnviron(environ, config.EnvPrefix+variable), LookupEnviron(environ, config.EtcdEnvPrefix+variable))
 	}
 	file, dir := Absolute(given(d.Config.ConfigFile, "CONFIG_FILE")), Absolute(given(d.Config.Server.DataDir, "DATA_DIR"))
-	service, err := installed.Find(file)
+	service, err := installed.Find(h.Files(), file)
 	if service == nil {
 		return nil, environ, nil
 	}
@@ -62,7 +63,7 @@ func (d *DataFlags) ExistingLocation(cmd *cobra.Command, environ []string) (Loca
 	if d.Changed() || name != "" && !layout.Lacks(".", name+".keelson") {
 		return d.Location(cmd, environ)
 	}
-	service, environ, _ := d.FindService(environ) // Location reports unusable settings
+	service, environ, _ := d.FindService(HostOf(cmd.Context()), environ) // Location reports unusable settings
 	if service == nil {
 		return d.Location(cmd, environ)
 	}
@@ -82,9 +83,9 @@ func hasFixedData(server embed.Config) bool {
 }
 
 // installedServer returns the main service and its settings, or nil. Any user may read the package's configuration file.
-func installedServer() (*installed.Service, embed.Config) {
+func installedServer(h system.Host) (*installed.Service, embed.Config) {
 	d := NewDataFlags()
-	service, environ, _ := d.FindService(nil) // its variables may be only for root
+	service, environ, _ := d.FindService(h, nil) // its variables may be only for root
 	if service == nil || d.Config.Read(d.Flags, environ) != nil || !hasFixedData(d.Config.Server) {
 		return nil, embed.Config{}
 	}
@@ -93,11 +94,11 @@ func installedServer() (*installed.Service, embed.Config) {
 
 // ShadowedService returns the installed service if nothing in these loaded settings selects the data. A command would then
 // create a store in the working directory, which the user may take for the service's.
-func (d *DataFlags) ShadowedService() *installed.Service {
+func (d *DataFlags) ShadowedService(h system.Host) *installed.Service {
 	if d.Changed() || d.Flags.Changed("name") || d.Config.ConfigFile != "" {
 		return nil
 	}
-	service, _ := installedServer()
+	service, _ := installedServer(h)
 	return service
 }
 
@@ -128,14 +129,14 @@ func Absolute(path string) string {
 }
 
 // CheckAddresses finds settings that were copied from another node. It cannot check the ports, which may still be in use.
-func CheckAddresses(urls []string) error {
+func CheckAddresses(h system.Host, urls []string) error {
 	for _, url := range urls {
 		u, err := endpoint.ParseURL(url)
 		if err != nil || u.Network() != "tcp" {
 			continue
 		}
 		host, _, _ := net.SplitHostPort(u.Address)
-		l, err := new(net.ListenConfig).Listen(context.Background(), "tcp", net.JoinHostPort(host, "0"))
+		l, err := h.OS().Listen(context.Background(), net.ListenConfig{}, "tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
 			return fmt.Errorf("this machine cannot listen on %s: %w", url, err)
 		}

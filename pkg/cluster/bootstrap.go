@@ -80,9 +80,9 @@ func (n *Node) askListed(ctx context.Context, patience time.Duration) []listedAn
 	return crawl(memberAddresses(without(n.first, n.id.Node)), byAddress, func(address string) (listedAnswer, []string) {
 		asking, cancel := dialing.WithTimeout(ctx, patience, address)
 		defer cancel()
-		_, members, err := raftlog.AskCluster(asking, address, n.credentials(), false)
+		_, members, err := n.askCluster(asking, address, false)
 		overdue := err != nil && asking.Err() != nil || status.Code(err) == codes.DeadlineExceeded
-		return listedAnswer{address: address, members: members, silent: overdue && accepts(ctx, address)}, nil
+		return listedAnswer{address: address, members: members, silent: overdue && n.accepts(ctx, address)}, nil
 	})
 }
 
@@ -108,7 +108,7 @@ func (n *Node) bootstrapAlone(ctx context.Context, c *newcomer) error {
 func (n *Node) awaitCall(ctx context.Context, c *newcomer) {
 	urls := slices.Concat(n.self.PeerURLs, urlStrings(n.set.listen))
 	startup.Wait(ctx, "it has no data, and listens for a cluster that counts it as a member")
-	pause := pauseForCall(urls, n.set.automatic || n.cfg.Restore != nil || slices.ContainsFunc(urls, isAnnounced))
+	pause := pauseForCall(urls, n.set.automatic || n.cfg.Restore != nil || slices.ContainsFunc(urls, n.isAnnounced))
 	// Counting the polls keeps a stall of this process from using up the pause.
 	const poll = joinPause / 10
 	for range pause / poll {
@@ -202,14 +202,14 @@ func (n *Node) isSelf(m raftlog.Member) bool { return overlap(m.PeerURLs, n.self
 func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, members []raftlog.Member, err error) {
 	asking, cancel := dialing.WithTimeout(ctx, joinTimeout, address)
 	defer cancel()
-	cluster, members, err = raftlog.AskCluster(asking, address, n.credentials(), true)
+	cluster, members, err = n.askCluster(asking, address, true)
 	if err == nil {
 		return cluster, members, nil
 	}
 	err = late(asking, joinTimeout, err)
 	again, cancelAgain := context.WithTimeout(ctx, unusedTimeout)
 	defer cancelAgain()
-	cluster, members, failed := raftlog.AskCluster(again, address, n.credentials(), false)
+	cluster, members, failed := n.askCluster(again, address, false)
 	voters := votersOf(members)
 	if failed != nil || len(voters) != 2 || !slices.ContainsFunc(voters, n.isSelf) || !slices.Contains(memberAddresses(voters), address) {
 		return 0, nil, err

@@ -58,30 +58,21 @@ func (n *Node) serveEarly(refuse func(context.Context) error, methods ...grpc.Me
 	mux := listen.NewMux(n.log, 0, peerConns)
 	var accepting, serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(mux.GRPC()) })
-	var borrowed []deadlineListener
 	for _, l := range n.listeners {
-		if l, ok := l.(deadlineListener); ok {
-			borrowed = append(borrowed, l)
-			accepting.Go(func() { _ = mux.Serve(untilDeadline{l}, n.certs) })
-		}
+		accepting.Go(func() { _ = mux.Serve(untilDeadline{l}, n.certs) })
 	}
 	return func() {
-		for _, l := range borrowed {
+		for _, l := range n.listeners {
 			_ = l.SetDeadline(time.Now())
 		}
 		server.Stop()
 		_ = mux.Close()
 		accepting.Wait()
 		serving.Wait()
-		for _, l := range borrowed {
+		for _, l := range n.listeners {
 			_ = l.SetDeadline(time.Time{})
 		}
 	}
-}
-
-type deadlineListener interface {
-	net.Listener
-	SetDeadline(time.Time) error
 }
 
 // untilDeadline is a listener that appears closed after its deadline, and is never really closed.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -35,7 +36,7 @@ func TestCallers(t *testing.T) {
 	must(err)
 	defer l.Close()
 	n := &Node{log: logrus.NewEntry(logrus.New()), id: raftlog.Identity{Cluster: 7, Node: 1}}
-	n.listeners = append(n.listeners, l)
+	n.listeners = append(n.listeners, l.(system.Listener))
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		found := make(chan []raftlog.Member, 1)

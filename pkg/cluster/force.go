@@ -122,7 +122,7 @@ func (n *Node) newerLogs(ctx context.Context, found probes) (probes, error) {
 	defer cancel()
 	newer := slices.DeleteFunc(slices.Clone(found), func(p probe) bool {
 		return p.result != probeAnswers || !slices.ContainsFunc(addresses(p.member.PeerURLs), func(address string) bool {
-			info, err := raftpeer.AskCluster(ctx, address, n.credentials(), false, nil)
+			info, err := n.asMember().AskCluster(ctx, address, false, nil)
 			return err == nil && info.End.After(raftpeer.LogEnd{Term: own.LastTerm, Index: own.Last})
 		})
 	})

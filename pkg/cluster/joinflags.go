@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
@@ -17,9 +16,6 @@ import (
 // defaultName is the default of --name, which also names the default data directory.
 const defaultName = "default"
 
-// hostname is another function in tests.
-var hostname = os.Hostname
-
 // mayFound reports whether a node with --join may create the cluster.
 func (c *settings) mayFound() bool {
 	return c.ClusterSize > 0 && c.InitialClusterState == driver.ClusterStateNew
@@ -28,7 +24,7 @@ func (c *settings) mayFound() bool {
 // resolveJoin checks --join and --cluster-size. With those or --token-file, it also chooses the
 // defaults of the advertised URLs and of the name, which it returns.
 func (c *settings) resolveJoin(name string) (string, error) {
-	if own := c.ImpliedPeerURL(); own != "" {
+	if own := driver.ImpliedPeerURL(c.host, &c.ClusterConfig); own != "" {
 		c.ListenPeerURLs, c.forAnyNode = []string{own}, true
 	}
 	join, err := listen.ParseURLs(c.Join)
@@ -49,7 +45,7 @@ func (c *settings) resolveJoin(name string) (string, error) {
 		return name, nil
 	}
 	c.automatic = true
-	host, _ := hostname()
+	host := c.host.Name()
 	if c.hostNamed = name == defaultName && host != ""; c.hostNamed {
 		name = host
 	}
@@ -76,7 +72,7 @@ func (c *settings) advertiseListeners(host string, join []listen.URL) error {
 	if err != nil {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
 	}
-	all, _ := clusterspec.LocalNetwork() // a missing address is reported below
+	all, _ := clusterspec.LocalNetwork(c.host) // a missing address is reported below
 	for i, u := range urls {
 		if !u.Wildcard() {
 			continue

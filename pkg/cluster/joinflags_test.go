@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -29,7 +30,7 @@ func TestExternalIPPrefersTheAddressInJoin(t *testing.T) {
 }
 
 func TestJoinSettings(t *testing.T) {
-	set(t, &hostname, func() (string, error) { return "keelson-1.example", nil })
+	pod := system.Rooted("keelson-1.example", "")
 	type config = driver.ClusterConfig
 	own, other := []string{"https://10.0.0.2:2380"}, []string{"https://10.0.0.1:2380"}
 	for _, tt := range []struct {
@@ -53,7 +54,7 @@ func TestJoinSettings(t *testing.T) {
 		{config{TokenFile: "t", InitialCluster: "default=" + own[0], Join: other}, "--join replaces --initial-cluster"},
 	} {
 		tt.config.SetDefaults()
-		c, err := resolve(t.TempDir(), &driver.Config{Name: defaultName, Cluster: tt.config})
+		c, err := resolve(t.TempDir(), &driver.Config{Host: pod, Name: defaultName, Cluster: tt.config})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(c.self.Name, " ", c.self.PeerURLs)

@@ -34,7 +34,7 @@ func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
 		r.takeSeat()
 		return nil
 	}
-	renumbered := n.set.automatic && memberfile.IsHere(n.dir)
+	renumbered := n.set.automatic && memberfile.IsHere(n.host, n.dir)
 	if err := r.checkOthersURL(members); err != nil && !renumbered {
 		return err
 	}
@@ -54,7 +54,7 @@ func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	case renumbered:
 		r.takeSeat()
 		n.log.WithField("listed", listed).Info("this node has new peer URLs: looking for the other members")
-	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return accepts(ctx, address) }):
+	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return n.accepts(ctx, address) }):
 		r.movedFrom.Store(&m.PeerURLs)
 		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s, so the other nodes cannot reach it. %s",
 			listed, strings.Join(n.self.PeerURLs, ","), runbook.Moved(fmt.Sprintf("%x", m.ID), n.self.PeerURLs, n.set.TokenFile != ""))
@@ -79,7 +79,7 @@ func (r *relocator) recordSeat() {
 	for _, m := range without(r.members.Members, n.id.Node) {
 		urls = append(urls, m.PeerURLs...)
 	}
-	if err := memberfile.Take(n.dir, urls); err != nil {
+	if err := memberfile.Take(n.host, n.dir, urls); err != nil {
 		n.log.WithError(err).Warn("cannot record the members' addresses; trying again at the next start")
 	}
 }

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"net"
 	"runtime"
 	"sync"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -17,19 +19,19 @@ const maxNeighbors = 8
 // expect a call. An announcement is an abstract socket, which is visible exactly where loopback is,
 // and disappears with its process. Only Linux has these.
 type neighbors struct {
-	sockets sync.Map // a *net.UnixConn by peer URL
+	sockets sync.Map // a net.PacketConn by peer URL
 }
 
-func announcement(peerURL string, slot int) *net.UnixAddr {
-	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@keelson-peer-%.12x-%d", sha256.Sum256([]byte(peerURL)), slot)}
+func announcement(peerURL string, slot int) string {
+	return fmt.Sprintf("@keelson-peer-%.12x-%d", sha256.Sum256([]byte(peerURL)), slot)
 }
 
-func (n *neighbors) announce(peerURL string) {
+func (n *neighbors) announce(h system.Host, peerURL string) {
 	if _, done := n.sockets.Load(peerURL); done || runtime.GOOS != "linux" || !isLoopback(peerURL) {
 		return
 	}
 	for slot := range maxNeighbors {
-		if conn, err := net.ListenUnixgram("unixgram", announcement(peerURL, slot)); err == nil {
+		if conn, err := h.OS().ListenPacket(context.Background(), "unixgram", announcement(peerURL, slot)); err == nil {
 			n.sockets.Store(peerURL, conn)
 			return
 		}
@@ -38,14 +40,14 @@ func (n *neighbors) announce(peerURL string) {
 
 func (n *neighbors) close() {
 	for _, conn := range n.sockets.Range {
-		_ = conn.(*net.UnixConn).Close()
+		_ = conn.(net.PacketConn).Close()
 	}
 }
 
-// isAnnounced reports whether a node on this machine has a peer at this URL.
-func isAnnounced(peerURL string) bool {
+// isAnnounced reports whether a node on this node's machine has a peer at this URL.
+func (n *Node) isAnnounced(peerURL string) bool {
 	for slot := range maxNeighbors {
-		if conn, err := net.DialUnix("unixgram", nil, announcement(peerURL, slot)); err == nil {
+		if conn, err := n.host.OS().Dial(context.Background(), net.Dialer{}, "unixgram", announcement(peerURL, slot)); err == nil {
 			_ = conn.Close()
 			return true
 		}

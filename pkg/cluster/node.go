@@ -20,7 +20,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/base/iolock"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
@@ -55,6 +57,7 @@ const (
 // Node is a data directory that is a node's of a cluster: SQLite, replicated by a
 // Raft log.
 type Node struct {
+	host   system.Host
 	set    *settings
 	dir    string
 	cfg    *driver.Config
@@ -89,7 +92,7 @@ type Node struct {
 	witness  witnessKeeper
 	backfill *backfill.Node // nil without ShareHistory
 
-	admitting sync.Mutex // held by addNewcomer
+	admitting iolock.Mutex // held by addNewcomer
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 
@@ -98,7 +101,7 @@ type Node struct {
 	waitsFor atomic.Pointer[string] // before this node is ready; empty: nothing
 
 	certs     *listen.Certs // nil without TLS
-	listeners []net.Listener
+	listeners []system.Listener
 	mux       *listen.Mux
 	api       *server.Server // nil until it serves, as grpc and http are
 	grpc      *grpc.Server

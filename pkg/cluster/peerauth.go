@@ -248,7 +248,7 @@ func (n *Node) visit(known raftlog.Members) {
 		return memberAddresses(without(without(members, known.Removed...), n.id.Node))
 	}
 	crawl(others(known.Members), byAddress, func(address string) (_ struct{}, more []string) {
-		if cluster, members, err := raftlog.AskCluster(ctx, address, n.credentials(), false); err == nil && cluster == n.id.Cluster {
+		if cluster, members, err := n.askCluster(ctx, address, false); err == nil && cluster == n.id.Cluster {
 			more = others(members)
 		}
 		return struct{}{}, more

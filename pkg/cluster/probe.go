@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -69,15 +70,16 @@ func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) pro
 	p := probe{member: m}
 	for _, address := range addresses(m.PeerURLs) {
 		// A node that refuses the flag itself exits while it is being asked.
-		accepted := slices.Contains(before, address) || accepts(ctx, address)
+		accepted := slices.Contains(before, address) || n.accepts(ctx, address)
 		var badTLS atomic.Pointer[error]
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
-		cluster, members, other, err := raftlog.AskHistory(asking, n.dir, address, n.reportingCredentials(&badTLS))
+		var members []raftlog.Member
+		info, err := raftpeer.Caller{Host: n.host, Credentials: n.reportingCredentials(&badTLS)}.AskCluster(asking, address, false, &members)
 		cancel()
 		switch {
-		case err == nil && cluster == n.id.Cluster && other:
+		case err == nil && info.Cluster == n.id.Cluster && raftlog.HasOtherHistory(n.dir, info.Origin):
 			return probe{member: m, result: probeOtherHistory}
-		case err == nil && cluster == n.id.Cluster:
+		case err == nil && info.Cluster == n.id.Cluster:
 			return probe{member: m, result: probeAnswers, members: members}
 		case err == nil, status.Code(err) == noDataCode:
 		case status.Code(err) == codes.PermissionDenied:
@@ -86,7 +88,7 @@ func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) pro
 			p.result, p.problem = probeBadTLS, (*badTLS.Load()).Error()
 		default:
 			// A node that has moved to the address of a lost member finds its own listener there.
-			if !slices.Contains(addresses(n.self.PeerURLs), address) && (accepted || accepts(ctx, address)) {
+			if !slices.Contains(addresses(n.self.PeerURLs), address) && (accepted || n.accepts(ctx, address)) {
 				p.result = max(p.result, probeSilent)
 			}
 			n.log.WithError(err).WithField("address", address).Info("a member does not answer")
@@ -98,7 +100,7 @@ func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) pro
 // accepting returns the addresses of other members at which anything listens.
 func (n *Node) accepting(ctx context.Context, members []raftlog.Member) []string {
 	return slices.Concat(crawl(memberAddresses(without(members, n.id.Node)), byAddress, func(address string) (open, _ []string) {
-		if accepts(ctx, address) {
+		if n.accepts(ctx, address) {
 			open = []string{address}
 		}
 		return open, nil
@@ -106,8 +108,27 @@ func (n *Node) accepting(ctx context.Context, members []raftlog.Member) []string
 }
 
 // accepts reports whether anything listens at address.
-func accepts(ctx context.Context, address string) bool {
-	return dialing.Accepts(ctx, address, time.Second)
+func (n *Node) accepts(ctx context.Context, address string) bool {
+	return dialing.Accepts(ctx, n.host, address, time.Second)
+}
+
+// askCluster is raftlog.AskCluster from this node.
+func (n *Node) askCluster(ctx context.Context, address string, certain bool) (cluster uint64, members []raftlog.Member, err error) {
+	info, err := n.asMember().AskCluster(ctx, address, certain, &members)
+	if err != nil {
+		return 0, nil, err
+	}
+	return info.Cluster, members, nil
+}
+
+// asMember makes calls with the credentials of the node's lasting connections.
+func (n *Node) asMember() raftpeer.Caller {
+	return raftpeer.Caller{Host: n.host, Credentials: n.credentials()}
+}
+
+// caller makes the calls that need no membership.
+func (n *Node) caller() raftpeer.Caller {
+	return raftpeer.Caller{Host: n.host, Credentials: plainCredentials(n.certs)}
 }
 
 // names lists the members with this result.

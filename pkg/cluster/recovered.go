@@ -118,7 +118,7 @@ func hasQuorum(ctx context.Context, n *Node, p profile) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	return slices.ContainsFunc(addresses(p.claimed()), func(address string) bool {
-		_, err := raftpeer.AskCluster(ctx, address, plainCredentials(n.certs), true, nil)
+		_, err := n.caller().AskCluster(ctx, address, true, nil)
 		return err == nil
 	})
 }

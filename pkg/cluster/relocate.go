@@ -157,7 +157,7 @@ func (r *relocator) route() {
 	}
 	for _, m := range without(r.members.Members, n.id.Node) {
 		for _, url := range m.PeerURLs {
-			n.neighbors.announce(url)
+			n.neighbors.announce(n.host, url)
 		}
 		if err := n.peers.Set(m.ID, addresses(r.detours.urlsOf(m))...); err != nil {
 			n.log.WithError(err).Error("a node has a peer URL that cannot be used")

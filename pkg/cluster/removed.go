@@ -18,7 +18,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
-	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -130,7 +129,7 @@ func (r rejoiner) askMember(ctx context.Context, address string, members []raftl
 	ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
 	defer cancel()
 	former := raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}
-	err = raftpeer.Visit(address, address, plainCredentials(r.certs), func(conn *grpc.ClientConn) (err error) {
+	err = r.caller().Visit(address, address, func(conn *grpc.ClientConn) (err error) {
 		node, err = departure.MayReturn(ctx, departure.Remote{KV: pb.NewKVClient(conn)}, former, members)
 		return err
 	})

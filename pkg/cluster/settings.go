@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -20,6 +21,7 @@ import (
 // settings is a ClusterConfig that was understood.
 type settings struct {
 	driver.ClusterConfig
+	host     system.Host
 	s3       s3config.Options
 	identity raftlog.Identity // of the node that the data is of, if known
 	known    bool
@@ -38,7 +40,7 @@ type settings struct {
 
 // resolve returns the settings of the node in dir, or nil if that is none.
 func resolve(dir string, cfg *driver.Config) (*settings, error) {
-	c := &settings{ClusterConfig: cfg.Cluster, s3: cfg.S3}
+	c := &settings{ClusterConfig: cfg.Cluster, host: cfg.Host, s3: cfg.S3}
 	var err error
 	if c.identity, c.known, err = raftlog.Identify(dir); err != nil {
 		return nil, durable.Explain(err, dir)

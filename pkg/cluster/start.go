@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
@@ -62,7 +63,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 		set.ForceNewCluster, set.requested = true, true
 	}
 	n := &Node{
-		set: set, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
+		set: set, host: cfg.Host, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
 		process: rand.Text(),
 	}
@@ -91,7 +92,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n.witness.node = n
 	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
-		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log, Actions: n.cfg.Actions,
+		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log, Actions: n.cfg.Actions, Host: n.host,
 	})
 	return n, nil
 }
@@ -138,11 +139,15 @@ func (n *Node) identify(ctx context.Context) error {
 
 func (n *Node) listen(ctx context.Context) error {
 	for _, u := range n.set.listen {
-		l, err := listen.Patiently(ctx, u, listen.SocketOptions{ReusePort: n.cfg.ReusePort}, n.log)
+		l, err := listen.Patiently(ctx, u, listen.SocketOptions{ReusePort: n.cfg.ReusePort, Host: n.host}, n.log)
 		if err != nil {
 			return err
 		}
-		n.listeners = append(n.listeners, l)
+		lendable, ok := l.(system.Listener) // see serveEarly
+		if !ok {
+			return errors.Join(fmt.Errorf("listen on %s: the listener has no deadlines", u), l.Close())
+		}
+		n.listeners = append(n.listeners, lendable)
 	}
 	return nil
 }

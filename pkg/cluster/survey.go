@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -122,7 +121,7 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	}
 	ctx, cancel := dialing.WithTimeout(ctx, limit, address)
 	defer cancel()
-	err = raftpeer.Call(ctx, address, named, plainCredentials(n.certs), "/"+joinService+"/"+method, request, &response)
+	err = n.caller().Call(ctx, address, named, "/"+joinService+"/"+method, request, &response)
 	switch s, remote := status.FromError(err); {
 	case err == nil || !remote:
 		return response, err

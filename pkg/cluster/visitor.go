@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -19,12 +20,13 @@ import (
 type Visitor struct {
 	Dir       string // the machine's data directory, which may be in use
 	TokenFile string
+	Host      system.Host // the zero value is this machine
 }
 
 func (v Visitor) node() (*Node, error) {
 	quiet := logrus.NewEntry(&logrus.Logger{Level: logrus.PanicLevel})
 	certs, err := listen.LoadCerts(listen.TLSFiles{TokenFile: v.TokenFile, Peers: true}, quiet)
-	return &Node{dir: v.Dir, log: quiet, certs: certs}, err
+	return &Node{host: v.Host, dir: v.Dir, log: quiet, certs: certs}, err
 }
 
 // Look asks the nodes at peerURLs, and all members that they or the data directory know. own has this machine's peer URLs.
@@ -43,7 +45,7 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 			continue
 		}
 		view.Failure = errors.Join(view.Failure, d.err)
-		if view.Leader.ID == 0 && accepts(ctx, d.address) {
+		if view.Leader.ID == 0 && n.accepts(ctx, d.address) {
 			view.Doubt = errors.Join(view.Doubt, d.err)
 		}
 	}

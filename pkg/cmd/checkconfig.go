@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -32,7 +33,8 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if candidate, _ := cmd.Flags().GetString(checkFlag); candidate == "" {
 		return config.Usagef("--%s is empty: name the file", checkFlag)
 	}
-	service, environ, _ := (&cli.DataFlags{Config: c, Flags: cmd.Flags()}).FindService(environ) // its current file may be invalid
+	flags := &cli.DataFlags{Config: c, Flags: cmd.Flags()}
+	service, environ, _ := flags.FindService(c.Server.Host, environ) // its current file may be invalid
 	if service != nil {
 		if err := cli.ExportVariables(service); err != nil {
 			return err
@@ -43,7 +45,7 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	}
 	s := &c.Server
 	err := errors.Join(
-		cli.CheckAddresses(slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
+		cli.CheckAddresses(s.Host, slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
 		checkSecrets(s), checkAccounts(s), checkAccess(cmd, c, service), checkSameData(cmd, c, environ))
 	if err != nil {
 		return config.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
@@ -106,7 +108,7 @@ func checkSameData(cmd *cobra.Command, c *config.Config, environ []string) error
 
 // printConfig prints one file that means the same as the configuration file and its generated settings.
 func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
-	_, environ, _ = (&cli.DataFlags{Config: c, Flags: cmd.Flags()}).FindService(environ) // Read reports invalid settings
+	_, environ, _ = (&cli.DataFlags{Config: c, Flags: cmd.Flags()}).FindService(c.Server.Host, environ) // Read reports invalid settings
 	if err := c.Read(cmd.Flags(), environ); err != nil {
 		return err
 	}
@@ -114,7 +116,7 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 		return config.Usagef("no keelson service with a configuration file is installed: add --config-file")
 	}
 	var implied [][2]string
-	if own := c.Server.Cluster.ImpliedPeerURL(); own != "" { // earlier releases need it
+	if own := driver.ImpliedPeerURL(c.Server.Host, &c.Server.Cluster); own != "" { // earlier releases need it
 		implied = append(implied, [2]string{"listen-peer-urls", own})
 	}
 	text, err := generated.Merge(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited), implied...)

@@ -6,16 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/fstest"
 
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
 
-// TestCheckConfig checks files for a running node. It is not parallel, since it replaces installed.Root.
+// TestCheckConfig checks files for a running node.
 func TestCheckConfig(t *testing.T) {
 	dir, candidate := testaid.ShortDir(t), filepath.Join(t.TempDir(), "source")
 	write := func(path, text string) { testaid.Must(t, os.WriteFile(path, []byte(text), 0o600)) }
@@ -26,9 +24,7 @@ func TestCheckConfig(t *testing.T) {
 	testaid.Must(t, generated.Set(file, [][2]string{
 		{"listen-peer-urls", "unixs://" + dir + "/peer"}, {"token-file", dir + "/token"},
 	}))
-	machine := installed.Root
-	t.Cleanup(func() { installed.Root = machine })
-	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("ExecStart=keelson --config-file=" + file)}}
+	clitest.Install(t, map[string]string{clitest.Unit: "ExecStart=keelson --config-file=" + file})
 	clitest.StartProcess(t, dir, nil, "--config-file="+file).Says(clitest.Ready)
 	before, _ := filepath.Glob(dir + "/*")
 
@@ -64,7 +60,6 @@ func TestCheckConfig(t *testing.T) {
 	check(merged, 0, "is valid")
 }
 
-// TestCheckConfigAsServiceUser is not parallel, since it replaces installed.Root.
 func TestCheckConfigAsServiceUser(t *testing.T) {
 	if _, err := user.Lookup("nobody"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root, and the user nobody")
@@ -74,12 +69,10 @@ func TestCheckConfigAsServiceUser(t *testing.T) {
 	file, secret := dir+"/keelson.yaml", dir+"/secret"
 	testaid.Must(t, os.WriteFile(secret, []byte(jointoken.New()), 0o600))
 	testaid.Must(t, os.Mkdir(dir+"/roots", 0o700))
-	machine := installed.Root
-	t.Cleanup(func() { installed.Root = machine })
 	check := func(unit, settings string, code int, want string) {
 		t.Helper()
 		unit += "\nUser=nobody\nExecStart=keelson --config-file=" + file
-		installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte(unit)}}
+		clitest.Install(t, map[string]string{clitest.Unit: unit})
 		testaid.Must(t, os.WriteFile(file, []byte(settings), 0o600))
 		testaid.Must(t, os.Chmod(file, 0o644))
 		if out, said, got := clitest.Run(t, nil, "--check-config", file); got != code || !testaid.Shows(t, out+said, want) {

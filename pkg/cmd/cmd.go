@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
@@ -40,13 +42,23 @@ const (
 	exitUnchecked = 4 // status or check --objects has found no problem, but could not judge everything
 )
 
-// Execute runs the command and returns its exit code.
+// Execute runs the command as the process, whose signals it takes, and returns its exit code.
 func Execute(args []string) int {
 	serve.LimitGC()
-	return Run(context.Background(), args, os.Environ(), nil, nil)
+	ctx := cli.WithHost(context.Background(), system.Host{}.WithSignals(processSignals{}))
+	return Run(ctx, args, os.Environ(), nil, nil)
 }
 
+// processSignals implements system.Signals.
+type processSignals struct{}
+
+func (processSignals) Notify(c chan<- os.Signal, signals ...os.Signal) { signal.Notify(c, signals...) }
+func (processSignals) Stop(c chan<- os.Signal)                         { signal.Stop(c) }
+func (processSignals) Ignore(signals ...os.Signal)                     { signal.Ignore(signals...) }
+func (processSignals) Ignored(s os.Signal) bool                        { return signal.Ignored(s) }
+
 // Run is like Execute, with the given environment and output. A nil writer stands for that of the process.
+// It leaves the signals to the caller: the end of ctx interrupts a command, and stops a server.
 func Run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) int {
 	root := newRoot(args, environ)
 	root.SetArgs(commandLine(args, root.Flags()))
@@ -96,7 +108,7 @@ func refuseStrayServer(settings *cli.DataFlags) error {
 	if settings.Flags.NFlag() > 0 {
 		return nil
 	}
-	if service := settings.ShadowedService(); service != nil {
+	if service := settings.ShadowedService(settings.Config.Server.Host); service != nil {
 		return config.Usagef("this machine has the keelson service, which starts with %s. "+
 			"keelson --help lists the commands. To run a second server, add --data-dir", service.Command("start"))
 	}
@@ -123,6 +135,7 @@ func newRoot(args, environ []string) *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
 		Args:              cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			c.Server.Host = cli.HostOf(cmd.Context())
 			if helpAll {
 				return cmd.Help()
 			}

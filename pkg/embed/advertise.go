@@ -2,10 +2,10 @@ package embed
 
 import (
 	"net"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -55,7 +55,7 @@ func (s *Server) hostOf(u listen.URL) (host, doubt string) {
 	hosts := []string{u.Host()}
 	switch {
 	case u.Wildcard():
-		hosts = wildcardHosts(u.Host())
+		hosts = wildcardHosts(s.set.Host, u.Host())
 	case u.Host() == "::1":
 		hosts = append(hosts, "localhost")
 	case u.Loopback():
@@ -104,8 +104,8 @@ var loopbackHosts = []string{"127.0.0.1", "localhost"}
 // wildcardHosts returns the hosts by which clients can reach a wildcard listener: the
 // machine's external addresses, its name, and loopback. Loopback comes first if there is no
 // external address.
-func wildcardHosts(wildcard string) (hosts []string) {
-	own, _ := clusterspec.LocalNetwork() // without them the loopback is left
+func wildcardHosts(h system.Host, wildcard string) (hosts []string) {
+	own, _ := clusterspec.LocalNetwork(h) // without them the loopback is left
 	for _, a := range own.Lasting() {
 		if wildcard != "0.0.0.0" || a.IP.To4() != nil {
 			hosts = append(hosts, a.IP.String())
@@ -114,7 +114,7 @@ func wildcardHosts(wildcard string) (hosts []string) {
 	if len(hosts) == 0 {
 		hosts = loopbackHosts[:1:1]
 	}
-	if name, err := os.Hostname(); err == nil {
+	if name := h.Name(); name != "" {
 		hosts = append(hosts, name)
 	}
 	return append(hosts, loopbackHosts...)

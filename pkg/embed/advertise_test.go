@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
@@ -31,7 +32,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := wildcardHosts("0.0.0.0")[0]
+	address := wildcardHosts(system.Host{}, "0.0.0.0")[0]
 	peers := func(url string) datastore.Node {
 		u, err := listen.ParseURL(url)
 		if err != nil {

@@ -35,7 +35,7 @@ func (s *settings) resolveBackup() (err error) {
 	s.protection = protection.NewMonitor(s.ownProtection(), s.Logger)
 	s.backups, err = service.New(service.Options{
 		Config: s.Backup, Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place, Cluster: s.Cluster,
-		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection,
+		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection, Host: s.Host,
 	})
 	return err
 }

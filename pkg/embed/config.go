@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/health/ping"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
@@ -194,6 +195,9 @@ type Config struct {
 
 	// DisableActions names the automatic actions that this server must not take (--disable-actions). See docs/automatic.md.
 	DisableActions []string
+
+	// Host is the machine on which the server runs. Leave it zero, which is this machine: only keelson's simulation has others.
+	Host system.Host
 }
 
 // TLS is how https and unixs URLs are secured.
@@ -299,7 +303,7 @@ func (c Config) resolve() (*settings, error) {
 		s.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
 	if s.HeartbeatURL != "" {
-		s.pinger = ping.New(s.HeartbeatURL)
+		s.pinger = ping.New(s.Host, s.HeartbeatURL)
 	}
 	for _, step := range []func() error{
 		s.resolveActions, s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins,
@@ -357,8 +361,8 @@ func (s *settings) resolveData() (err error) {
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
 	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
-	s.data.Actions = s.actions
-	s.data.S3 = service.S3Options(&s.Backup)
+	s.data.Actions, s.data.Host = s.actions, s.Host
+	s.data.S3 = service.S3Options(s.Host, &s.Backup)
 	switch s.data.LazySync = s.LazySync; {
 	case s.LazySync < 0:
 		return fmt.Errorf("--lazy-sync %s is negative: use a time such as 1m, or 0 to sync every write", s.LazySync)

@@ -18,7 +18,7 @@ func (s *Server) beginRun() {
 	// With a database server, --data-dir is used only if it exists.
 	dir := cmp.Or(s.set.place.Directory(), s.set.DataDir)
 	var err error
-	s.run, err = startup.BeginRun(filepath.Join(dir, layout.Crashes), append([]string{s.set.Name, dir}, s.endpoints...)...)
+	s.run, err = startup.BeginRun(s.set.Host, filepath.Join(dir, layout.Crashes), append([]string{s.set.Name, dir}, s.endpoints...)...)
 	if err != nil {
 		s.log.WithError(err).Warn("cannot record this start, so a crash loop would not stop the heartbeat")
 	}

@@ -159,7 +159,7 @@ func (s *Server) Close() error {
 // open gets hold of everything that can be missing or taken: certificates,
 // the data, the addresses. resolve has inspected the directory and checked the settings against it.
 func (s *Server) open(ctx context.Context) (err error) {
-	ctx, reason := startup.Track(ctx)
+	ctx, reason := startup.Track(ctx, s.set.Host)
 	if err := s.loadCertificates(ctx); err != nil {
 		return err
 	}

@@ -104,13 +104,15 @@ func (s *settings) withRestore(ctx context.Context) context.Context {
 		return ctx
 	}
 	return takeover.WithRestore(ctx, func(ctx context.Context, to driver.Location) (bool, error) {
-		backups, err := service.New(service.Options{Config: s.Backup, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger})
+		backups, err := service.New(service.Options{
+			Config: s.Backup, Host: s.Host, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger,
+		})
 		if err != nil {
 			return false, err
 		}
 		var restored bool
 		err = s.awaitBucket(ctx, func() (err error) {
-			restored, err = backups.Restore(ctx, driver.Config{Logger: s.Logger}, false)
+			restored, err = backups.Restore(ctx, driver.Config{Host: s.Host, Logger: s.Logger}, false)
 			return err
 		})
 		return restored, err
@@ -124,7 +126,7 @@ func checkAddresses(ctx context.Context, c *Config) error {
 	if err != nil {
 		return err
 	}
-	opt := listen.SocketOptions{Mode: c.SocketMode, Group: c.SocketGroup, User: c.SocketUser, ReusePort: c.SocketReusePort}
+	opt := c.socketOptions()
 	var held []net.Listener // until the end, since the addresses may overlap
 	defer func() {
 		for _, l := range held {
@@ -160,7 +162,7 @@ func checkSocket(ctx context.Context, u listen.URL, opt listen.SocketOptions) er
 	if info, err := os.Lstat(u.Address); err == nil && info.Mode().Type() != fs.ModeSocket {
 		return fmt.Errorf("%w: %s is not a socket: remove it or choose another path", takeover.ErrRefused, u.Address)
 	}
-	switch conn, err := new(net.Dialer).DialContext(ctx, "unix", u.Address); {
+	switch conn, err := opt.Host.OS().Dial(ctx, net.Dialer{}, "unix", u.Address); {
 	case err == nil:
 		return errors.Join(fmt.Errorf("%s: %w: stop the other process or choose another path", u, listen.ErrInUse), conn.Close())
 	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED):

@@ -20,6 +20,10 @@ type boundListener struct {
 	both         bool          // an https and an http URL have this address
 }
 
+func (c *Config) socketOptions() listen.SocketOptions {
+	return listen.SocketOptions{Mode: c.SocketMode, Group: c.SocketGroup, User: c.SocketUser, ReusePort: c.SocketReusePort, Host: c.Host}
+}
+
 // listenAll opens all sockets except those for peers.
 func (s *Server) listenAll(ctx context.Context) error {
 	if err := s.listen(ctx, s.set.client, false); err != nil {
@@ -42,7 +46,7 @@ func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) er
 		if s.shareListener(u, metrics) {
 			continue
 		}
-		opt := listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, User: s.set.SocketUser, ReusePort: s.set.SocketReusePort}
+		opt := s.set.socketOptions()
 		l, err := listen.Patiently(ctx, u, opt, s.log)
 		for space.IsFull(err) && s.backend.data.MakeRoom() { // a unix socket takes an inode
 			l, err = listen.Patiently(ctx, u, opt, s.log)

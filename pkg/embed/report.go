@@ -3,7 +3,6 @@ package embed
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -50,7 +49,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.WriteError = func() error { return b.jobs.Recent(jobs.Write) }
 		p.ReadError = func() error { return p.Roster().ReadError() }
 		p.LostWrites = b.lostAt.Load
-		p.Self.Host, _ = os.Hostname() // instances often have the same name
+		p.Self.Host = s.set.Host.Name() // instances often have the same name
 	}
 	if b.node != nil {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members

@@ -29,7 +29,7 @@ func (s *Server) explainWaits(ctx context.Context, header string, reason func() 
 		}
 		serving.Go(func() { _ = server.Serve(mux.HTTP()) })
 		for _, u := range s.set.client {
-			l, err := listen.Listen(ctx, u, listen.SocketOptions{Mode: s.set.SocketMode, Group: s.set.SocketGroup, User: s.set.SocketUser})
+			l, err := listen.Listen(ctx, u, s.set.socketOptions())
 			if err != nil {
 				continue // listenAll reports it
 			}

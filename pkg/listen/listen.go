@@ -23,6 +23,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // DefaultSocketMode is the mode of unix sockets when none is given: their
@@ -44,6 +46,8 @@ type SocketOptions struct {
 	ReusePort bool // of TCP: others that say so, too, may have the port
 
 	User string // one more user who may connect, by name or number
+
+	Host system.Host // that has the socket; the zero value is this machine
 }
 
 // Listen opens the socket of u, without TLS. A unix socket that nobody serves
@@ -56,7 +60,7 @@ func Listen(ctx context.Context, u URL, opt SocketOptions) (net.Listener, error)
 	if opt.ReusePort {
 		lc.Control = reusePort
 	}
-	l, err := lc.Listen(ctx, "tcp", u.Address)
+	l, err := opt.Host.OS().Listen(ctx, lc, "tcp", u.Address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("listen on %s: %w: stop the other process or choose another address", u, ErrInUse)
@@ -86,11 +90,11 @@ func listenUnix(ctx context.Context, path string, opt SocketOptions) (net.Listen
 	if err := makeDir(filepath.Dir(path), gid); err != nil {
 		return nil, fmt.Errorf("create the directory of unix socket %s: %w", path, err)
 	}
-	if err := removeStale(ctx, path); err != nil {
+	if err := removeStale(ctx, opt.Host, path); err != nil {
 		return nil, err
 	}
 	lc := net.ListenConfig{Control: restrictBeforeBind}
-	l, err := lc.Listen(ctx, "unix", path)
+	l, err := opt.Host.OS().Listen(ctx, lc, "unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("listen on unix://%s: %w", path, err)
 	}
@@ -140,7 +144,7 @@ func restrictBeforeBind(_, _ string, raw syscall.RawConn) error {
 
 // removeStale clears the way for a socket at path: what an ended process
 // left there goes, everything else stays and is an error.
-func removeStale(ctx context.Context, path string) error {
+func removeStale(ctx context.Context, h system.Host, path string) error {
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -150,8 +154,7 @@ func removeStale(ctx context.Context, path string) error {
 	case info.Mode().Type() != fs.ModeSocket:
 		return fmt.Errorf("listen on unix://%s: a file that is not a socket has this path: remove it or choose another path", path)
 	}
-	d := net.Dialer{Timeout: time.Second}
-	conn, err := d.DialContext(ctx, "unix", path)
+	conn, err := h.OS().Dial(ctx, net.Dialer{Timeout: time.Second}, "unix", path)
 	switch {
 	case err == nil:
 		_ = conn.Close()

@@ -64,7 +64,7 @@ func (ps *Peers) Use(log *Log) {
 // AskCluster returns the cluster ID and the members of the node at address, in the form of
 // Peers.Set. If certain is set, a quorum confirms the list. Otherwise it may be stale.
 func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []Member, err error) {
-	info, err := raftpeer.AskCluster(ctx, address, creds, certain, &members)
+	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, certain, &members)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -74,9 +74,14 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 // AskHistory is AskCluster without a quorum. It also reports whether the node at address is
 // known to have another history than the node in data directory dir.
 func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
-	info, err := raftpeer.AskCluster(ctx, address, creds, false, &members)
-	own, origin := founding(readOrigin(filepath.Join(dir, layout.Raft))), founding(info.Origin)
-	return info.Cluster, members, own != "" && origin != "" && own != origin, err
+	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, false, &members)
+	return info.Cluster, members, HasOtherHistory(dir, info.Origin), err
+}
+
+// HasOtherHistory reports whether a node that tells this origin is known to have another history than the node in dir.
+func HasOtherHistory(dir, origin string) bool {
+	own, other := founding(readOrigin(filepath.Join(dir, layout.Raft))), founding(origin)
+	return own != "" && other != "" && own != other
 }
 
 // Publish announces the name and the client URLs of m, this node, to the cluster.

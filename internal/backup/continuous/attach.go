@@ -189,7 +189,7 @@ func (s *Shipper) survey(ctx context.Context, b *Backup) (newest Timeline, reaso
 // That counts only once, since a running clone can look the same.
 func (s *Shipper) isRewound(ctx context.Context, holder header) bool {
 	sameData := holder.Data == s.name && holder.Series == s.series(ctx)
-	return !s.rewound && holder.ID != s.claim && holder.Home.is(homeOf(s.DataDir)) && sameData
+	return !s.rewound && holder.ID != s.claim && holder.Home.is(homeOf(s.Host, s.DataDir)) && sameData
 }
 
 // observe gathers the input of decide.

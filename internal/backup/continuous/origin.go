@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // DataNames returns the names of the data that has shipped to the backup, the newest first.
@@ -143,8 +144,8 @@ type Claim struct {
 	home    home
 }
 
-// RanIn reports whether the server had this data directory, on a host with this one's name.
-func (c Claim) RanIn(dataDir string) bool { return c.home.is(homeOf(dataDir)) }
+// RanIn reports whether the server had this data directory, on a host with the name of h.
+func (c Claim) RanIn(h system.Host, dataDir string) bool { return c.home.is(homeOf(h, dataDir)) }
 
 // LastClaim returns the zero value if there is no readable claim.
 func (b *Backup) LastClaim(ctx context.Context) (Claim, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -23,6 +24,7 @@ import (
 
 // Options configure a Shipper.
 type Options struct {
+	Host   system.Host
 	Bucket Bucket
 	Keys   agekey.Keys
 

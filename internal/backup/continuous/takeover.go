@@ -9,11 +9,11 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
@@ -54,17 +54,17 @@ type process struct {
 	PID       int    `json:"pid"`
 }
 
-func ownProcess() process {
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	namespace, linkErr := os.Readlink("/proc/self/ns/pid")
+func ownProcess(h system.Host) process {
+	boot, err := os.ReadFile(h.Path("/proc/sys/kernel/random/boot_id"))
+	namespace, linkErr := os.Readlink(h.Path("/proc/self/ns/pid"))
 	if err != nil || linkErr != nil {
 		return process{}
 	}
-	return process{strings.TrimSpace(string(boot)) + namespace, os.Getpid()}
+	return process{strings.TrimSpace(string(boot)) + namespace, h.OS().PID()}
 }
 
-func (p process) exited() bool {
-	return p.Namespace != "" && p.Namespace == ownProcess().Namespace && errors.Is(syscall.Kill(p.PID, 0), syscall.ESRCH)
+func (p process) exited(h system.Host) bool {
+	return p.Namespace != "" && p.Namespace == ownProcess(h).Namespace && !h.OS().Runs(p.PID)
 }
 
 // holder returns the newest claim that does not merely ask, and is not for the data named except.
@@ -85,7 +85,7 @@ func (b *Backup) holder(ctx context.Context, except string) (header, error) {
 func (s *Shipper) addClaim(ctx context.Context, b *Backup, asks bool) (string, error) {
 	h := header{
 		ID: rand.Text(), Name: fmt.Sprintf(writerName, b.writer+1), Data: s.name, Series: s.series(ctx), Time: s.Now().Unix(),
-		Server: s.Server, Home: homeOf(s.DataDir), Session: s.Session, Process: ownProcess(), Asks: asks, Prompt: s.isPrompt(),
+		Server: s.Server, Home: homeOf(s.Host, s.DataDir), Session: s.Session, Process: ownProcess(s.Host), Asks: asks, Prompt: s.isPrompt(),
 	}
 	b.writer++
 	return h.ID, create(ctx, s.Bucket, h.Name, frame{header: h}.encode())
@@ -105,8 +105,8 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 	recovered := s.isPrompt() && bump.IsRecovery(newest.Newest.Revision, revision) // so the holder may be in the other cluster
 	c := contender{
 		own: holder.Session == s.Session, sameData: continues || cmp.Or(holder.Data, newest.tip.Data) == s.name,
-		sameLog: s.Shared && !recovered || s.writer != 0 || holder.Home.is(homeOf(s.DataDir)),
-		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.exited(),
+		sameLog: s.Shared && !recovered || s.writer != 0 || holder.Home.is(homeOf(s.Host, s.DataDir)),
+		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.exited(s.Host),
 		drill:   b.has(drill), answered: time.Since(s.answered) < askInterval,
 	}
 	next := c.turn()

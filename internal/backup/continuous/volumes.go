@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -29,14 +30,12 @@ type home struct {
 	Mount string `json:"mount,omitempty"` // the mount point of Dir, unless that is the root
 }
 
-func homeOf(dataDir string) (h home) {
+func homeOf(h system.Host, dataDir string) home {
 	dir, err := filepath.Abs(dataDir)
 	if dataDir == "" || err != nil {
-		return h
+		return home{}
 	}
-	h.Host, _ = os.Hostname()
-	h.Dir, h.Mount = dir, lineage.MountOf(dir)
-	return h
+	return home{Host: h.Name(), Dir: dir, Mount: lineage.MountOf(dir)}
 }
 
 func (h home) is(o home) bool { return h.Dir != "" && h.Dir == o.Dir && h.Host == o.Host }
@@ -54,13 +53,13 @@ func (b *Backup) CheckVanished() error {
 // CheckMounted returns an error if the backup was shipped from a volume at dataDir on this host,
 // and no volume is there now, or if the backup's own volume seems to be missing. The data is then
 // probably not lost.
-func (b *Backup) CheckMounted(ctx context.Context, dataDir string) error {
+func (b *Backup) CheckMounted(ctx context.Context, h system.Host, dataDir string) error {
 	_, local := b.bucket.(objstore.Directory)
 	if err := b.CheckVanished(); err != nil && local {
 		return err
 	}
 	holder, err := b.holder(ctx, "")
-	if now, last := homeOf(dataDir), holder.Home; now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
+	if now, last := homeOf(h, dataDir), holder.Home; now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
 		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s", last.Mount, b.bucket, now.Dir)
 	}
 	return err
@@ -75,7 +74,7 @@ func (s *Shipper) displaced(ctx context.Context, b *Backup, newest Timeline) err
 	if err != nil {
 		return err
 	}
-	unused := homeOf(s.DataDir).is(last.Home)
+	unused := homeOf(s.Host, s.DataDir).is(last.Home)
 	drill := !unused
 	conflict := errConflict
 	if s.beganEmpty(ctx, b, newest) {

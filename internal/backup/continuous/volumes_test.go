@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -44,7 +45,7 @@ func TestDataLeavesBackupToCopyElsewhere(t *testing.T) {
 	for writer, dir := range []string{t.TempDir(), s.DataDir} {
 		for _, h := range []header{
 			{Name: "timeline-00000002", ID: "copy", Data: lineage.RestoredName("a"), Fresh: true, Revision: bump.Restore},
-			{Name: []string{"writer-00000002", "writer-00000003"}[writer], Home: homeOf(dir)},
+			{Name: []string{"writer-00000002", "writer-00000003"}[writer], Home: homeOf(system.Host{}, dir)},
 		} {
 			m.objects[h.Name] = frame{header: h}.encode()
 		}

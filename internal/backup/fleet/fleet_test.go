@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -39,7 +40,7 @@ func TestSurvey(t *testing.T) {
 	site := func(dir, host, parent string, every int, hoursAgo ...int) lineage.Record {
 		seq++
 		r := lineage.Record{
-			Seq: seq, Series: fmt.Sprintf("%016x", seq), Parent: parent, Began: lineage.Restored, Writer: lineage.Here(host, "", "/data"),
+			Seq: seq, Series: fmt.Sprintf("%016x", seq), Parent: parent, Began: lineage.Restored, Writer: lineage.Here(system.Host{}, host, "", "/data"),
 			Since: now.Add(-hours(hoursAgo[0])), Every: hours(every),
 		}
 		for i, ago := range hoursAgo {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/base/iolock"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -34,7 +35,7 @@ type Keeper struct {
 }
 
 type location struct {
-	syncing sync.Mutex
+	syncing iolock.Mutex
 	records Records // Keeper.mu
 	listed  bool    // Keeper.mu
 	synced  string  // Keeper.mu; the data for which a record was last offered

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // story builds a location as servers would. Each step takes an hour.
@@ -18,7 +19,7 @@ type story struct {
 	now       time.Time
 }
 
-func machine(name, place string) Writer { return Here(name, "default", place) }
+func machine(name, place string) Writer { return Here(system.Host{}, name, "default", place) }
 
 var (
 	siteA, siteB, siteC = machine("a", "/data"), machine("b", "/data"), machine("c", "/data")

@@ -3,7 +3,6 @@ package lineage
 import (
 	"cmp"
 	"io/fs"
-	"os"
 	"path"
 	"strings"
 )
@@ -16,17 +15,8 @@ type Machine struct {
 	Addresses  []string // the permanent MAC addresses
 }
 
-// Probe looks at this machine, unless it has a name, which replaces all other facts. Tests replace it.
-var Probe = func(name string) (_ Machine, probed bool) {
-	if name != "" {
-		return Machine{}, false
-	}
-	m := readMachine(os.DirFS("/"))
-	m.Host, _ = os.Hostname() // the other facts remain
-	return m, true
-}
-
-func readMachine(root fs.FS) (m Machine) {
+func readMachine(name string, root fs.FS) Machine {
+	m := Machine{Host: name}
 	read := func(name string) string {
 		text, _ := fs.ReadFile(root, name) // containers and other systems lack these files
 		return strings.TrimSpace(string(text))

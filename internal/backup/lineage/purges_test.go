@@ -4,11 +4,13 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func TestInherits(t *testing.T) {
 	record := func(series, parent, machine string, since int64) Record {
-		return Record{Series: series, Parent: parent, Writer: Here(machine, machine, "/"+machine), Since: time.Unix(since, 0)}
+		return Record{Series: series, Parent: parent, Writer: Here(system.Host{}, machine, machine, "/"+machine), Since: time.Unix(since, 0)}
 	}
 	rs := Records{
 		record("first", "", "a", 0), record("clone", "first", "b", 10), record("restored", "first", "a", 20),

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -30,7 +31,7 @@ func TestReleasedRecords(t *testing.T) {
 			t.Errorf("a record has lost its name or a field: %v\n%s", err, r.encode())
 		}
 	}
-	first, own := records[0], records.Own(Here("edge-1", "default", "/srv/data"))
+	first, own := records[0], records.Own(Here(system.Host{}, "edge-1", "default", "/srv/data"))
 	if first.Began != Created || own.Began != Restored || own.Series != Load(dir).Series || !Descends(own.Data, first.Data) ||
 		!slices.Equal(records.Ancestry(own.Series), []string{own.Series, first.Series}) {
 		t.Errorf("the server's own record is %+v, after %+v", own, first)

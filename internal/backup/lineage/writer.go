@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -27,12 +28,12 @@ type Writer struct {
 	Mount    string   `json:"mount,omitempty"`    // the mount point of a directory, unless that is the root
 }
 
-// Here returns the writer for a place on this machine. A machineName replaces all facts about the machine.
-func Here(machineName, server, place string) Writer {
+// Here returns the writer for a place on the machine h. A machineName replaces all facts about the machine.
+func Here(h system.Host, machineName, server, place string) Writer {
 	machineName = strings.TrimSpace(machineName)
 	w := Writer{Host: machineName, Machine: keyedHash(machineName, "name")}
-	if m, probed := Probe(machineName); probed {
-		w = m.writer()
+	if machineName == "" {
+		w = readMachine(h.Name(), h.Files()).writer()
 	}
 	w.Place = place
 	if w.IsDirectory() {

@@ -19,8 +19,8 @@ func TestSameMachine(t *testing.T) {
 				root[fmt.Sprintf("sys/class/net/eth%d/%s", i, file)] = &fstest.MapFile{Data: []byte(text)}
 			}
 		}
-		w := readMachine(root).writer()
-		w.Host, w.Server, w.Place = host, "default", "/data"
+		w := readMachine(host, root).writer()
+		w.Server, w.Place = "default", "/data"
 		return w
 	}
 	const atBoot, inImage = " x /etc/machine-id tmpfs\nx /etc ext4", " x / overlay"

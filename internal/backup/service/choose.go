@@ -87,7 +87,7 @@ func (s *Service) readLog(ctx context.Context, f *found) (*continuous.Source, er
 		return nil, nil
 	}
 	s.Log.WithField("origin", f.start.Origin()).WithField("backup", f.LogAt).Info("there is no data; reading the continuous backup")
-	if err := f.Log.CheckMounted(ctx, s.Location.Directory()); err != nil {
+	if err := f.Log.CheckMounted(ctx, s.Host, s.Location.Directory()); err != nil {
 		return nil, err
 	}
 	return f.Log.Read(ctx, continuous.Query{Aside: snapshot.Aside{Beside: s.DataDir}})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -57,17 +58,17 @@ type Config struct {
 }
 
 // S3Options returns the S3 settings in c, which apply to every bucket.
-func S3Options(c *Config) s3config.Options {
+func S3Options(h system.Host, c *Config) s3config.Options {
 	return s3config.Options{
 		Endpoint: c.S3Endpoint, Region: c.S3Region, CAFile: c.S3CAFile, SSE: c.S3SSE,
-		PathStyle: c.S3PathStyle, HostStyle: c.S3HostStyle, EnvFile: c.S3EnvFile,
+		PathStyle: c.S3PathStyle, HostStyle: c.S3HostStyle, EnvFile: c.S3EnvFile, Host: h,
 	}
 }
 
 // strayS3 reports whether S3 settings exist although neither the continuous backup nor a witness can use them.
 // A witness that is being moved or removed may still be in a bucket.
 func (s *Service) strayS3() bool {
-	return S3Options(&s.Config) != s3config.Options{} && !objstore.IsS3(s.Continuous) && s.Cluster.Witness == ""
+	return S3Options(s.Host, &s.Config).IsSet() && !objstore.IsS3(s.Continuous) && s.Cluster.Witness == ""
 }
 
 func (s *Service) parseContinuous() (err error) {
@@ -90,7 +91,7 @@ func (s *Service) parseContinuous() (err error) {
 	case s.ContinuousRetention < time.Hour:
 		return fmt.Errorf("--continuous-backup-retention %s is too short: use at least 1h", s.ContinuousRetention)
 	}
-	s.logStore, err = objstore.Open(s.Continuous, S3Options(&s.Config))
+	s.logStore, err = objstore.Open(s.Continuous, S3Options(s.Host, &s.Config))
 	return flagError(continuousFlag, err)
 }
 
@@ -110,7 +111,7 @@ func (s *Service) parseSnapshots() (err error) {
 	}
 	switch {
 	case objstore.IsS3(s.Dir):
-		s.snapshotStore, err = objstore.Open(s.Dir, S3Options(&s.Config))
+		s.snapshotStore, err = objstore.Open(s.Dir, S3Options(s.Host, &s.Config))
 		return flagError("--snapshot-dir and --snapshot-s3-…", err)
 	case s.strayS3():
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")

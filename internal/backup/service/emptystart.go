@@ -117,7 +117,7 @@ func (s *Service) readLocations(ctx context.Context) (*found, error) {
 	if !objstore.IsS3(s.Dir) || s.RestoreOrigin != OriginOwn { // in a bucket, the marker may be another site's
 		f.Presumed = f.Inventory.Owned(s.origin().Server)
 	}
-	if f.claim.RanIn(s.Location.Directory()) {
+	if f.claim.RanIn(s.Host, s.Location.Directory()) {
 		f.Presumed = append(f.Presumed, f.claim.Series)
 	}
 	return f, err

@@ -30,7 +30,7 @@ func (s *Service) stores() []objstore.Store {
 }
 
 func (s *Service) here() lineage.Writer {
-	return lineage.Here(s.MachineName, s.Name, s.Location.String())
+	return lineage.Here(s.Host, s.MachineName, s.Name, s.Location.String())
 }
 
 func (s *Service) prepareLineage(registry prometheus.Registerer) {

@@ -7,10 +7,11 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func TestNoticesOfPod(t *testing.T) {
-	pod, host := lineage.Writer{Place: "/data"}, lineage.Here("host", "", "/data")
+	pod, host := lineage.Writer{Place: "/data"}, lineage.Here(system.Host{}, "host", "", "/data")
 	for name, c := range map[string]struct {
 		writer  lineage.Writer
 		stopped bool

@@ -71,7 +71,7 @@ func (s *Service) openSnapshot(ctx context.Context, path string) (_ snapshot.Sou
 		return paced.NewWriter(file), err
 	}
 	if objstore.IsS3(path) {
-		err = objstore.Fetch(ctx, path, S3Options(&s.Config), temporary, nil)
+		err = objstore.Fetch(ctx, path, S3Options(s.Host, &s.Config), temporary, nil)
 	} else {
 		file, err = os.Open(path)
 	}
@@ -180,7 +180,7 @@ func (s *Service) RefuseEmpty(ctx context.Context, server Server) error {
 	if !s.RestoreIfEmpty || server.IsNode || server.Newest().Position() > 0 {
 		return nil
 	}
-	found, err := s.Restore(ctx, driver.Config{Logger: s.Log}, true)
+	found, err := s.Restore(ctx, driver.Config{Host: s.Host, Logger: s.Log}, true)
 	if head, _ := server.Now().Log.Head(ctx); head > 0 { // another instance has written or restored meanwhile
 		return nil
 	}

@@ -44,6 +44,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -56,6 +57,7 @@ import (
 type Options struct {
 	Config
 
+	Host                     system.Host
 	Name, DataDir, Datastore string          // as in the server's flags
 	Location                 driver.Location // of the data
 	Cluster                  driver.ClusterConfig

@@ -50,10 +50,9 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 	if s.logStore == nil {
 		return
 	}
-	host, _ := os.Hostname()
 	dir := s.Location.Directory()
 	opt := continuous.Options{
-		Bucket: s.logStore, Keys: s.keys, Metrics: s.metrics, Log: s.Log, Server: s.Name + " on " + cmp.Or(host, "an unknown host"),
+		Bucket: s.logStore, Keys: s.keys, Metrics: s.metrics, Log: s.Log, Server: s.Name + " on " + cmp.Or(s.Host.Name(), "an unknown host"),
 		Interval: s.ContinuousInterval, LazyInterval: s.ContinuousLazyInterval, Retention: s.ContinuousRetention,
 		Store: st, Tap: s.tap, Name: data.Name, Leads: data.Leads, Shared: s.server.IsNode || sharedDatabase,
 		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.restored.Seed,
@@ -68,7 +67,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
 		CheckPeers:  s.checkPeers,
 		KeepAll:     func() bool { return s.Protection.MayLack(protection.ContinuousRetention) },
-		Session:     s.session, Patience: continuous.Patience(s.logStore),
+		Host:        s.Host, Session: s.session, Patience: continuous.Patience(s.logStore),
 	}
 	if s.server.IsNode {
 		name, err := os.ReadFile(filepath.Join(dir, layout.BackupID))

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func split(endpoint string) (network, address string) {
@@ -26,9 +27,14 @@ func split(endpoint string) (network, address string) {
 }
 
 // Connect connects to endpoint, without a proxy or TLS.
-func Connect(ctx context.Context, endpoint string) (net.Conn, error) {
+func Connect(ctx context.Context, from system.Host, endpoint string) (net.Conn, error) {
 	network, address := split(endpoint)
-	return new(lookup.Dialer).DialContext(ctx, network, address)
+	return (&lookup.Dialer{From: from}).DialContext(ctx, network, address)
+}
+
+// From makes a gRPC client use Connect.
+func From(from system.Host) grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, endpoint string) (net.Conn, error) { return Connect(ctx, from, endpoint) })
 }
 
 func await(ctx context.Context, endpoints []string) error {
@@ -48,9 +54,9 @@ func WithTimeout(ctx context.Context, limit time.Duration, endpoints ...string) 
 }
 
 // Accepts reports whether anything accepts a connection at endpoint within limit.
-func Accepts(ctx context.Context, endpoint string, limit time.Duration) bool {
+func Accepts(ctx context.Context, from system.Host, endpoint string, limit time.Duration) bool {
 	network, address := split(endpoint)
-	conn, err := (&lookup.Dialer{Timeout: limit}).DialContext(ctx, network, address)
+	conn, err := (&lookup.Dialer{From: from, Timeout: limit}).DialContext(ctx, network, address)
 	if err == nil {
 		_ = conn.Close() // nothing was sent
 	}
@@ -65,11 +71,11 @@ func Proxied(endpoint string) bool {
 }
 
 // ClientOption makes an etcd client use Connect, unless that would bypass a proxy.
-func ClientOption(endpoints []string) grpc.DialOption {
+func ClientOption(from system.Host, endpoints []string) grpc.DialOption {
 	if slices.ContainsFunc(endpoints, Proxied) {
 		return grpc.EmptyDialOption{}
 	}
-	return grpc.WithContextDialer(Connect)
+	return From(from)
 }
 
 // AwaitClient is lookup.Await for a client with ClientOption. A proxy looks names up itself.

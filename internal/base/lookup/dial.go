@@ -5,27 +5,33 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // headStart is how long one address is tried alone, as in net.Dialer.
 const headStart = 300 * time.Millisecond
 
-// Dialer is a net.Dialer that resolves names with Host. Its Timeout does not include the lookup.
-type Dialer net.Dialer
+// Dialer is like net.Dialer, and resolves names with Host.
+type Dialer struct {
+	From      system.Host
+	Timeout   time.Duration // does not include the lookup
+	KeepAlive time.Duration
+}
 
 // DialContext connects to the first of the host's addresses that answers.
 func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := (*net.Dialer)(d)
+	dialer := net.Dialer{Timeout: d.Timeout, KeepAlive: d.KeepAlive}
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || !strings.HasPrefix(network, "tcp") {
-		return dialer.DialContext(ctx, network, address)
+		return d.From.OS().Dial(ctx, dialer, network, address)
 	}
 	ips, err := Host(ctx, host)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
 	return dialAny(ctx, ips, func(ctx context.Context, ip string) (net.Conn, error) {
-		return dialer.DialContext(ctx, network, net.JoinHostPort(ip, port))
+		return d.From.OS().Dial(ctx, dialer, network, net.JoinHostPort(ip, port))
 	})
 }
 

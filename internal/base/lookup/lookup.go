@@ -14,6 +14,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 const (
@@ -42,16 +44,14 @@ type name struct {
 	running   bool      // resolver.mu
 }
 
-var system = &resolver{names: map[string]*name{}, lookup: func(ctx context.Context, host string) ([]string, error) {
-	return net.DefaultResolver.LookupHost(ctx, host)
-}}
+var shared = &resolver{names: map[string]*name{}, lookup: system.LookupHost}
 
 // Host returns the addresses of host. Its errors are *net.DNSError, also if ctx ends.
-func Host(ctx context.Context, host string) ([]string, error) { return system.host(ctx, host) }
+func Host(ctx context.Context, host string) ([]string, error) { return shared.host(ctx, host) }
 
 // Await looks up the hosts of these host:port addresses, and ignores socket paths.
 // It fails only if none can be reached, because all lookups have timed out. Other errors recur when the caller connects.
-func Await(ctx context.Context, addresses ...string) error { return system.await(ctx, addresses) }
+func Await(ctx context.Context, addresses ...string) error { return shared.await(ctx, addresses) }
 
 func (r *resolver) await(ctx context.Context, addresses []string) error {
 	errs := make([]error, len(addresses))

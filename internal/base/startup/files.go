@@ -14,13 +14,14 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // serviceUser runs the packaged service.
 const serviceUser = "keelson"
 
-func sharedMemory() string {
-	const dir = "/dev/shm" // unlike /tmp, the service shares it with commands
+func sharedMemory(h system.Host) string {
+	dir := h.Path("/dev/shm") // unlike /tmp, the service shares it with commands
 	if _, err := os.Stat(dir); err != nil {
 		return os.TempDir()
 	}
@@ -28,11 +29,11 @@ func sharedMemory() string {
 }
 
 // prefix begins the paths of a user's notes.
-func prefix(uid int) string {
-	return filepath.Join(sharedMemory(), fmt.Sprintf(".keelson-startup-%d-", uid))
+func prefix(h system.Host, uid int) string {
+	return filepath.Join(sharedMemory(h), fmt.Sprintf(".keelson-startup-%d-", uid))
 }
 
-func pathOf(uid int, u endpoint.URL) string {
+func pathOf(h system.Host, uid int, u endpoint.URL) string {
 	address, _ := filepath.Abs(u.Address)
 	if u.Network() == "tcp" {
 		host, port, _ := net.SplitHostPort(u.Address)
@@ -41,10 +42,10 @@ func pathOf(uid int, u endpoint.URL) string {
 		} else if host == "localhost" {
 			host = "127.0.0.1"
 		}
-		namespace, _ := os.Readlink("/proc/self/ns/net") // only Linux has several
+		namespace, _ := os.Readlink(h.Path("/proc/self/ns/net")) // only Linux has several
 		address = namespace + net.JoinHostPort(host, port)
 	}
-	return fmt.Sprintf("%s%.12x", prefix(uid), sha256.Sum256([]byte(address)))
+	return fmt.Sprintf("%s%.12x", prefix(h, uid), sha256.Sum256([]byte(address)))
 }
 
 // open returns nil unless path is a file of this user: anyone can write to its directory.
@@ -63,12 +64,12 @@ func open(path string, flags, uid int) (_ *os.File, written time.Time) {
 }
 
 // claim returns the locked note for url, or nil.
-func claim(url string) *os.File {
+func claim(h system.Host, url string) *os.File {
 	u, err := endpoint.ParseURL(strings.TrimSpace(url))
 	if err != nil || strings.HasSuffix(u.Address, ":0") {
 		return nil
 	}
-	return lock(pathOf(os.Geteuid(), u))
+	return lock(pathOf(h, os.Geteuid(), u))
 }
 
 // lock opens or creates a file of this user, and locks it. It returns nil if that fails.
@@ -90,7 +91,7 @@ func isLocked(f *os.File) bool {
 
 // newest returns the note for url that was written last, or nil. Notes advise commands, so only
 // those of this user and of the service count.
-func newest(url string) *os.File {
+func newest(h system.Host, url string) *os.File {
 	users := []int{os.Geteuid()}
 	if service, err := user.Lookup(serviceUser); err == nil {
 		uid, _ := strconv.Atoi(service.Uid) // always a number on Unix
@@ -98,9 +99,9 @@ func newest(url string) *os.File {
 	}
 	var found *os.File
 	var last time.Time
-	for _, u := range listenersFor(url) {
+	for _, u := range listenersFor(h, url) {
 		for _, uid := range users {
-			f, written := open(pathOf(uid, u), os.O_RDONLY, uid)
+			f, written := open(pathOf(h, uid, u), os.O_RDONLY, uid)
 			if written.After(last) {
 				found, f, last = f, found, written
 			}
@@ -111,7 +112,7 @@ func newest(url string) *os.File {
 }
 
 // listenersFor returns the URLs at which a server on this machine would get the calls to url.
-func listenersFor(url string) []endpoint.URL {
+func listenersFor(h system.Host, url string) []endpoint.URL {
 	u, err := endpoint.ParseURL(url)
 	if err != nil {
 		u, err = endpoint.ParseURL("http://" + url) // clients may omit the scheme
@@ -119,7 +120,7 @@ func listenersFor(url string) []endpoint.URL {
 	if err != nil {
 		return nil
 	}
-	own, _ := net.InterfaceAddrs()
+	own, _ := h.OS().Addresses()
 	local := u.Loopback() || slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), u.Host()+"/") })
 	if u.Network() == "unix" || !local {
 		return []endpoint.URL{u}

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // A crash loop is loopCrashes runs in a row that each ended before stableAge, although nobody had asked them to stop.
@@ -74,9 +76,9 @@ type Run struct {
 
 // BeginRun records a run in the file at path. If path is empty or cannot be written, it uses shared memory,
 // where identity tells this server from others. The Run is usable even after an error. The caller must call End.
-func BeginRun(path string, identity ...string) (*Run, error) {
+func BeginRun(h system.Host, path string, identity ...string) (*Run, error) {
 	r := &Run{began: time.Now()}
-	shared := filepath.Join(sharedMemory(), fmt.Sprintf(".keelson-runs-%d-", os.Geteuid()))
+	shared := filepath.Join(sharedMemory(h), fmt.Sprintf(".keelson-runs-%d-", os.Geteuid()))
 	removeExpired(shared, recordTime)
 	var err error
 	if path != "" {

@@ -9,11 +9,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func begin(t *testing.T, path string) *Run {
 	t.Helper()
-	r, err := BeginRun(path, path)
+	r, err := BeginRun(system.Host{}, path, path)
 	if err != nil {
 		t.Fatal(err)
 	}

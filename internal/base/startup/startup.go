@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 const (
@@ -47,6 +49,8 @@ func (s State) current(running bool, now time.Time) State {
 
 // Note is the state of one server's start.
 type Note struct {
+	host system.Host
+
 	mu    sync.Mutex
 	state State      // mu
 	files []*os.File // mu
@@ -56,10 +60,10 @@ type noteKey struct{}
 
 // Begin returns a context whose waits go to the notes for these client URLs. It leaves the notes
 // of a running server alone. The caller must call End.
-func Begin(ctx context.Context, urls []string) (context.Context, *Note) {
-	n := new(Note)
+func Begin(ctx context.Context, h system.Host, urls []string) (context.Context, *Note) {
+	n := &Note{host: h}
 	for _, url := range urls {
-		if f := claim(url); f != nil {
+		if f := claim(h, url); f != nil {
 			n.files = append(n.files, f)
 			_ = json.NewDecoder(f).Decode(&n.state) // a new file is empty
 		}
@@ -87,10 +91,10 @@ func Wait(ctx context.Context, reason string) {
 }
 
 // Track returns a function that tells the newest reason of the returned context, even if ctx has no note.
-func Track(ctx context.Context) (_ context.Context, reason func() string) {
+func Track(ctx context.Context, h system.Host) (_ context.Context, reason func() string) {
 	n, ok := ctx.Value(noteKey{}).(*Note)
 	if !ok {
-		ctx, n = Begin(ctx, nil)
+		ctx, n = Begin(ctx, h, nil)
 	}
 	return ctx, func() string {
 		n.mu.Lock()
@@ -122,6 +126,7 @@ func (n *Note) End(failure error) {
 		n.state = State{Failure: oneLine(failure.Error()), Failed: time.Now()}
 		n.write()
 	}
+	removeExpired(prefix(n.host, os.Geteuid()), failureTime)
 	for _, f := range n.files {
 		if failure == nil {
 			_ = os.Remove(f.Name())
@@ -129,7 +134,6 @@ func (n *Note) End(failure error) {
 		_ = f.Close()
 	}
 	n.files = nil
-	removeExpired(prefix(os.Geteuid()), failureTime)
 }
 
 func (n *Note) write() {
@@ -145,8 +149,8 @@ func oneLine(reason string) string {
 }
 
 // Read returns why the server at a client URL does not answer, or zero if that is unknown.
-func Read(url string) State {
-	f := newest(url)
+func Read(h system.Host, url string) State {
+	f := newest(h, url)
 	if f == nil {
 		return State{}
 	}

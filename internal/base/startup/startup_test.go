@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func TestCurrent(t *testing.T) {
@@ -43,8 +45,8 @@ func TestSpellingsOfAnAddress(t *testing.T) {
 		{"https://0.0.0.0", "https://203.0.113.77", false},
 		{"http://127.0.0.2", "http://127.0.0.1", false},
 	} {
-		_, note := Begin(t.Context(), []string{tt.server + port})
-		if got := Read(tt.client + port); (got.Waiting != "") != tt.same {
+		_, note := Begin(t.Context(), system.Host{}, []string{tt.server + port})
+		if got := Read(system.Host{}, tt.client+port); (got.Waiting != "") != tt.same {
 			t.Errorf("%+v: got %+v", tt, got)
 		}
 		note.End(nil)
@@ -53,13 +55,13 @@ func TestSpellingsOfAnAddress(t *testing.T) {
 
 func TestSecondServerLeavesNoteAlone(t *testing.T) {
 	urls := []string{"unix://" + t.TempDir() + "/s"}
-	ctx, first := Begin(t.Context(), urls)
+	ctx, first := Begin(t.Context(), system.Host{}, urls)
 	defer first.End(nil)
 	first.Started()
 	Wait(ctx, "too late")
-	_, second := Begin(t.Context(), urls)
+	_, second := Begin(t.Context(), system.Host{}, urls)
 	second.End(errors.New("the address is in use"))
-	if got := Read(urls[0]); got != (State{}) {
+	if got := Read(system.Host{}, urls[0]); got != (State{}) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -5,15 +5,13 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/fstest"
 
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
-// TestCommandsFindServiceBucket is not parallel, since it replaces installed.Root.
+// TestCommandsFindServiceBucket is not parallel, since it sets variables.
 func TestCommandsFindServiceBucket(t *testing.T) {
 	storage, dir := s3test.Start(t, false), t.TempDir()
 	file := testaid.Path("pkg/snapshot/etcdfile/testdata/etcd-3.7.3.db")
@@ -27,14 +25,12 @@ func TestCommandsFindServiceBucket(t *testing.T) {
 	// If a command ignored the service's settings, this endpoint would keep it from asking Amazon.
 	t.Setenv("AWS_ENDPOINT_URL_S3", "unset://")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
-	machine := installed.Root
-	t.Cleanup(func() { installed.Root = machine })
-	installed.Root = fstest.MapFS{
-		"etc/systemd/system/keelson.service": {Data: unit},
-		"etc/systemd/system/keelson.service.d/a.conf": {Data: []byte("ExecStart=\nExecStart=keelson --data-dir=" + dir +
-			" --continuous-backup=s3://backups/log --snapshot-s3-endpoint=" + storage.URL)},
-		"etc/keelson/s3.env": {Data: []byte("\ufeffexport AWS_ACCESS_KEY_ID=" + s3test.AccessKey + "\r\nexport AWS_SECRET_ACCESS_KEY='x'\r\nAWS_ENDPOINT_URL_S3=unset://")},
-	}
+	clitest.Install(t, map[string]string{
+		clitest.Unit: string(unit),
+		"etc/systemd/system/keelson.service.d/a.conf": "ExecStart=\nExecStart=keelson --data-dir=" + dir +
+			" --continuous-backup=s3://backups/log --snapshot-s3-endpoint=" + storage.URL,
+		"etc/keelson/s3.env": "\ufeffexport AWS_ACCESS_KEY_ID=" + s3test.AccessKey + "\r\nexport AWS_SECRET_ACCESS_KEY='x'\r\nAWS_ENDPOINT_URL_S3=unset://",
+	})
 	for _, command := range []string{
 		"snapshot status URL", "snapshot restore URL --data-dir=" + dir + "/restored", "import --from=URL --to=" + dir + "/imported",
 		"verify URL " + file, "ls -A --from=URL",

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -61,12 +62,12 @@ func recordsBeside(ctx context.Context, file string) lineage.Records {
 }
 
 // writerOf returns the writer that a server with these settings and data would be.
-func writerOf(flags *cli.DataFlags, data cli.Location) lineage.Writer {
+func writerOf(h system.Host, flags *cli.DataFlags, data cli.Location) lineage.Writer {
 	if data.Data == nil {
 		return lineage.Writer{}
 	}
 	server := flags.Config.Server
-	return lineage.Here(server.Backup.MachineName, server.Name, cmp.Or(cli.Absolute(data.Directory()), data.Data.String()))
+	return lineage.Here(h, server.Backup.MachineName, server.Name, cmp.Or(cli.Absolute(data.Directory()), data.Data.String()))
 }
 
 const errNoLog advice.Code = "no-continuous-backup"
@@ -117,20 +118,20 @@ func moment(t time.Time) string { return t.Local().Format(time.RFC3339) }
 func ServiceBackups(ctx context.Context) (none lineage.Catalog, nobody lineage.Writer, _ error) {
 	s := &serverSettings{DataFlags: cli.NewDataFlags()}
 	cmd := cli.Quiet(s.Flags)
-	if err := s.load(cmd, nil); err != nil {
+	if err := s.load(cli.HostOf(ctx), cmd, nil); err != nil {
 		return none, nobody, err
 	}
 	c, err := s.backups(s.WithS3(ctx), cmd)
 	if err != nil && !errors.Is(err, errNoLog) {
 		return none, nobody, fmt.Errorf("cannot check keelson's backup locations: %w", err)
 	}
-	return c.Catalog, writerOf(s.DataFlags, s.data), nil
+	return c.Catalog, writerOf(cli.HostOf(ctx), s.DataFlags, s.data), nil
 }
 
 // ServiceStore opens a location with the S3 settings of the installed service.
 func ServiceStore(ctx context.Context, location string) (objstore.Store, error) {
 	s := &serverSettings{DataFlags: cli.NewDataFlags()}
-	if err := s.load(cli.Quiet(s.Flags), nil); err != nil {
+	if err := s.load(cli.HostOf(ctx), cli.Quiet(s.Flags), nil); err != nil {
 		return nil, err
 	}
 	return cli.OpenStore(s.WithS3(ctx), location)

@@ -9,11 +9,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/fstest"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cli/backup"
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
@@ -305,15 +303,13 @@ func TestDryRunChangesNothing(t *testing.T) {
 	}
 }
 
-// TestOtherStore is not parallel, since it replaces installed.Root.
 func TestOtherStore(t *testing.T) {
 	tier.Gate(t)
-	s, machine := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+t.TempDir()), installed.Root
-	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("ExecStart=keelson --config-file=" + s.dir + "/yaml")}}
-	t.Cleanup(func() { installed.Root = machine })
+	s := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+t.TempDir())
+	clitest.Install(t, map[string]string{clitest.Unit: "ExecStart=keelson --config-file=" + s.dir + "/yaml"})
 	expect := func(id string, want bool) {
 		t.Helper()
-		if other, err := backup.OtherStore(t.Context(), id); err != nil || (other != "") != want {
+		if other, err := backup.OtherStore(clitest.Context(t), id); err != nil || (other != "") != want {
 			t.Errorf("%q, %v", other, err)
 		}
 	}

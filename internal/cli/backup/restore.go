@@ -79,7 +79,7 @@ func (r *recovery) command(environ []string) *cobra.Command {
 	r.serverSettings = addServerSettings(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		source := cmp.Or(args...)
-		if err := r.load(cmd, environ); err != nil {
+		if err := r.load(cli.HostOf(cmd.Context()), cmd, environ); err != nil {
 			return err
 		}
 		if err := r.parse(source); err != nil {
@@ -99,8 +99,9 @@ func (r *recovery) command(environ []string) *cobra.Command {
 // parse completes the job from the settings.
 func (r *recovery) parse(source string) error {
 	server := &r.DataFlags.Config.Server
-	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", datastore.Config{Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
-	r.Rehearsal, r.Writer = !r.Replace, writerOf(r.DataFlags, r.data)
+	h := cli.HostOf(r.cmd.Context())
+	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", datastore.Config{Host: h, Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
+	r.Rehearsal, r.Writer = !r.Replace, writerOf(h, r.DataFlags, r.data)
 	switch typed := r.cmd.Flags().Changed; {
 	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
 		return config.Usagef("--to takes a new directory")

@@ -53,8 +53,9 @@ func (r *recovery) checkPeers(ctx context.Context) error {
 	}
 	slices.Sort(urls)
 	peers, err := listen.ParseURLs(slices.Compact(urls))
+	dialer := &lookup.Dialer{From: cli.HostOf(ctx), Timeout: 2 * time.Second}
 	for _, u := range peers {
-		if conn, err := (&lookup.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, u.Network(), u.Address); err == nil {
+		if conn, err := dialer.DialContext(ctx, u.Network(), u.Address); err == nil {
 			return errors.Join(advice.Tag(fmt.Errorf("the cluster's node at %s is running. If most nodes are healthy, you need no backup: "+
 				"keelson restore --rejoin lets this node get their data", u), datalog.ErrInUse), conn.Close())
 		}

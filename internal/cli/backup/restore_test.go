@@ -11,14 +11,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/fstest"
 
 	"filippo.io/age"
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -220,11 +218,9 @@ func TestRestoreCluster(t *testing.T) {
 	}
 }
 
-// TestRestoreInstalledService is not parallel, since it replaces installed.Root.
+// TestRestoreInstalledService is not parallel, since it changes the directory.
 func TestRestoreInstalledService(t *testing.T) {
-	s, machine, files := newSite(t), installed.Root, fstest.MapFS{}
-	installed.Root = files
-	t.Cleanup(func() { installed.Root = machine })
+	s, root := newSite(t), clitest.Install(t, nil)
 	t.Chdir(s.dir)
 	t.Setenv("AWS_REGION", "")
 	s.start()
@@ -240,7 +236,7 @@ func TestRestoreInstalledService(t *testing.T) {
 		"etc/systemd/system/keelson.service.d/a.conf": "ExecStart=\nExecStart=/usr/bin/keelson \\\n '--config-file=DIR/yaml'\nEnvironmentFile=-/missing\nEnvironmentFile=/env",
 		"env": "# a comment\nAWS_REGION=moon\nKEELSON_SNAPSHOT_DIR=\"DIR/daily\"\n",
 	} {
-		files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(text, "DIR/", s.dir+"/"))}
+		testaid.WriteFiles(t, root, map[string]string{name: strings.ReplaceAll(text, "DIR/", s.dir+"/")})
 	}
 	shows(t, clitest.ExitFailed, "restore --yes --data-dir=other", "found no backup")
 	shows(t, clitest.ExitOK, "restore --yes", s.dir+"/data (no data yet)", "systemctl start keelson")
@@ -265,7 +261,7 @@ func TestRestoreInstalledService(t *testing.T) {
 		owner, _ = strconv.Atoi(nobody.Uid)
 	}
 	clitest.BelongTo(t, owner, s.dir+"/data")
-	delete(files, "env")
+	testaid.Must(t, os.Remove(root+"/env"))
 	shows(t, clitest.ExitFailed, "restore --yes", map[bool]string{true: "correct them", false: "as root"}[os.Geteuid() == 0])
 }
 

@@ -3,13 +3,13 @@ package backup
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -40,7 +40,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 }
 
 // load completes the command line from the installed service, the variables and the configuration file.
-func (s *serverSettings) load(cmd cli.Caller, environ []string) (err error) {
+func (s *serverSettings) load(h system.Host, cmd cli.Caller, environ []string) (err error) {
 	s.Flags.VisitAll(func(f *pflag.Flag) {
 		if value := cli.FlagText(f); f.Changed && drivers.HasSecret(value) {
 			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`
@@ -48,9 +48,9 @@ func (s *serverSettings) load(cmd cli.Caller, environ []string) (err error) {
 			s.typed += " --" + f.Name + "=" + shellquote.Word(value)
 		}
 	})
-	if environ, err = s.adoptService(environ); err != nil {
+	if environ, err = s.adoptService(h, environ); err != nil {
 		next := "correct them"
-		if os.Geteuid() != 0 {
+		if !h.OS().IsAdmin() {
 			next = "run this command as root"
 		}
 		return fmt.Errorf("cannot use the settings of the installed service: %w; %s, or name the data with --data-dir or --datastore", err, next)
@@ -63,8 +63,8 @@ func (s *serverSettings) load(cmd cli.Caller, environ []string) (err error) {
 }
 
 // adoptService adds the flags and variables of the installed service, unless the user has named other data.
-func (s *serverSettings) adoptService(environ []string) (merged []string, err error) {
-	s.service, merged, err = s.FindService(environ)
+func (s *serverSettings) adoptService(h system.Host, environ []string) (merged []string, err error) {
+	s.service, merged, err = s.FindService(h, environ)
 	if s.service != nil {
 		err = errors.Join(err, cli.ExportVariables(s.service))
 	}

@@ -32,7 +32,7 @@ func newList(environ []string) *cobra.Command {
 			return err
 		}
 		var c catalog
-		switch err = s.load(cmd, environ); {
+		switch err = s.load(cli.HostOf(cmd.Context()), cmd, environ); {
 		case sites.recursive:
 			return sites.run(s.WithS3(ctx), cmd, args[0])
 		case len(args) > 0: // it needs no settings

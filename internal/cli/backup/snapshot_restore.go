@@ -55,11 +55,12 @@ func newRestore(environ []string) *cobra.Command {
 			if err := r.parse(cmd, to); err != nil { // usage errors come before the backup is read
 				return err
 			}
-			if !r.DryRun && r.data.ShadowedService() != nil {
+			h := cli.HostOf(cmd.Context())
+			if !r.DryRun && r.data.ShadowedService(h) != nil {
 				return config.Usagef("to restore the installed service, run keelson restore %s. To restore elsewhere, add --data-dir",
 					shellquote.Word(args[0]))
 			}
-			if service, _ := installed.Find(""); service != nil && !r.data.Changed() && !r.DryRun {
+			if service, _ := installed.Find(h.Files(), ""); service != nil && !r.data.Changed() && !r.DryRun {
 				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Word(args[0]))
 			}
 			ctx, stop := cli.Interruptible(cmd)
@@ -96,7 +97,7 @@ var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "ini
 // parse completes the job and the query from the flags.
 func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
-	r.To, r.Bump, r.Config = to.Data, int64(r.bumpRevision), datastore.Config{Name: server.Name, Logger: cli.QuietLogger(cmd)}
+	r.To, r.Bump, r.Config = to.Data, int64(r.bumpRevision), datastore.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
 	switch {
 	case r.markCompacted != (r.bumpRevision > 0):
 		return config.Usagef("--bump-revision and --mark-compacted belong together: use both or neither")
@@ -124,7 +125,7 @@ func (r *restoreCommand) run(ctx context.Context, cmd *cobra.Command, location s
 		return err
 	}
 	found.Learn(lineage.Load(to.Directory()))
-	r.Backup, r.Known, r.Writer = found.Log, found.Catalog, writerOf(r.data, to)
+	r.Backup, r.Known, r.Writer = found.Log, found.Catalog, writerOf(cli.HostOf(ctx), r.data, to)
 	refused := r.checkTarget(ctx, cmd, to) // before reading the file, which may be large
 	if refused != nil && !r.DryRun {
 		return refused

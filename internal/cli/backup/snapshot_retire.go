@@ -46,7 +46,7 @@ func newRetire(environ []string) *cobra.Command {
 	f.BoolVar(&r.force, "force", false, "also retire a site that is not overdue yet")
 	s := addServerSettings(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		_ = s.load(cmd, environ) // the settings only help to reach a bucket
+		_ = s.load(cli.HostOf(cmd.Context()), cmd, environ) // the settings only help to reach a bucket
 		ctx, stop := cli.Interruptible(cmd)
 		defer stop()
 		return r.run(s.WithS3(ctx), cmd, args[0], args[1:])

@@ -65,7 +65,7 @@ func newSave(environ []string) *cobra.Command {
 
 // fromServer saves the snapshot that the server streams.
 func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, environ []string, file string) error {
-	if err := s.server.Complete(cmd.Flags(), environ); err != nil {
+	if err := s.server.Complete(cmd, environ); err != nil {
 		return err
 	}
 	if err := s.server.FindEndpoints(ctx, cmd, cli.DefaultAddress); err != nil {

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/fstest"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -18,7 +17,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/inspect"
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/modify"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
@@ -84,10 +82,8 @@ func TestOwnBackupInBucket(t *testing.T) {
 	s.CompactAll()
 	prints(t, clitest.ExitOK, advised(t, prints(t, clitest.ExitFailed, "undelete cm/app --from="+endpoint, "AWS_ENDPOINT_URL_S3")), "precious")
 
-	machine := installed.Root
-	t.Cleanup(func() { installed.Root = machine })
-	installed.Root = fstest.MapFS{"etc/systemd/system/keelson.service": {Data: []byte("Environment=" + strings.Join(env, " ") +
-		"\nExecStart=keelson --data-dir=" + dir + "/data --continuous-backup=s3://backups/a")}}
+	clitest.Install(t, map[string]string{clitest.Unit: "Environment=" + strings.Join(env, " ") +
+		"\nExecStart=keelson --data-dir=" + dir + "/data --continuous-backup=s3://backups/a"})
 	withService := func(code int, line, want string) {
 		t.Setenv("AWS_ENDPOINT_URL_S3", "invalid://")
 		prints(t, code, line, want)

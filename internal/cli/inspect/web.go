@@ -52,7 +52,7 @@ func newWeb(environ []string) *cobra.Command {
 		if err != nil {
 			return config.Usagef("--listen: %s", err)
 		}
-		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", *listen)
+		listener, err := cli.HostOf(ctx).OS().Listen(ctx, net.ListenConfig{}, "tcp", *listen)
 		if err != nil {
 			return fmt.Errorf("%w; to use another address, set --listen", err)
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -33,11 +32,9 @@ func (s *Service) Command(verb string) string {
 	return "service " + s.Name + " " + verb
 }
 
-// Root is the machine's file system. Tests replace it.
-var Root = os.DirFS("/")
-
 const (
-	packagedConfig = "/etc/keelson/keelson.yaml"
+	// PackagedConfig exists if the package is installed.
+	PackagedConfig = "/etc/keelson/keelson.yaml"
 	// cleanedCopy is made from s3.env when a packaged unit starts, so it may be missing or outdated.
 	cleanedCopy = "-/run/%N.env"
 )
@@ -53,13 +50,13 @@ var (
 
 // Find returns the instance that configFile belongs to, or else the main service, or nil. With an
 // error, it returns as much as it could read.
-func Find(configFile string) (*Service, error) {
+func Find(root fs.FS, configFile string) (*Service, error) {
 	s, names, instance := &Service{Name: "keelson", Systemd: true}, []string{"keelson"}, ""
-	if m := instanceFile.FindStringSubmatch(configFile); m != nil && configFile != packagedConfig {
+	if m := instanceFile.FindStringSubmatch(configFile); m != nil && configFile != PackagedConfig {
 		s.Name, instance = "keelson@"+m[1], m[1]
 		names = []string{"keelson@", s.Name}
 	}
-	unit, err := readUnit(names, instance)
+	unit, err := readUnit(root, names, instance)
 	for _, line := range unit["Environment"] {
 		s.Environ = append(s.Environ, words(line)...)
 	}
@@ -67,7 +64,7 @@ func Find(configFile string) (*Service, error) {
 		if file == cleanedCopy {
 			file = "-/etc/keelson/" + strings.TrimPrefix(instance+"-s3.env", "-")
 		}
-		text, readErr := fs.ReadFile(Root, strings.TrimLeft(file, "-/"))
+		text, readErr := fs.ReadFile(root, strings.TrimLeft(file, "-/"))
 		if !strings.HasPrefix(file, "-") || !errors.Is(readErr, fs.ErrNotExist) {
 			err = errors.Join(err, readErr)
 		}
@@ -82,10 +79,10 @@ func Find(configFile string) (*Service, error) {
 	s.Groups = words(strings.Join(slices.Concat(unit["Group"], unit["SupplementaryGroups"]), " "))
 	if start := words(variable.ReplaceAllStringFunc(strings.Join(unit["ExecStart"], " "), s.expand)); len(start) > 0 {
 		s.Args = start[1:]
-	} else if _, missing := fs.Stat(Root, packagedConfig[1:]); errors.Is(missing, fs.ErrNotExist) {
+	} else if _, missing := fs.Stat(root, PackagedConfig[1:]); errors.Is(missing, fs.ErrNotExist) {
 		return nil, err
 	} else {
-		s.Name, s.User, s.Args, s.Systemd = "keelson", "keelson", []string{"--config-file=" + packagedConfig}, false
+		s.Name, s.User, s.Args, s.Systemd = "keelson", "keelson", []string{"--config-file=" + PackagedConfig}, false
 	}
 	return s, err
 }
@@ -100,15 +97,15 @@ func (s *Service) expand(reference string) string {
 }
 
 // readUnit returns the values of each directive of a unit and its drop-ins.
-func readUnit(names []string, instance string) (unit map[string][]string, err error) {
+func readUnit(root fs.FS, names []string, instance string) (unit map[string][]string, err error) {
 	files := map[string]string{} // by the drop-in's name; the unit itself sorts first
 	for _, name := range names {
 		for _, dir := range unitDirs {
 			file := dir + "/systemd/system/" + name + ".service"
-			if info, err := fs.Stat(Root, file); err == nil && info.Size() > 0 { // not masked
+			if info, err := fs.Stat(root, file); err == nil && info.Size() > 0 { // not masked
 				files[""] = file
 			}
-			dropIns, listErr := listing.Glob(Root, file+".d/*.conf")
+			dropIns, listErr := listing.Glob(root, file+".d/*.conf")
 			err = errors.Join(err, listErr)
 			for _, dropIn := range dropIns {
 				files[path.Base(dropIn)] = dropIn
@@ -117,7 +114,7 @@ func readUnit(names []string, instance string) (unit map[string][]string, err er
 	}
 	unit = map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		pairs, readErr := assignments(files[name])
+		pairs, readErr := assignments(root, files[name])
 		err = errors.Join(err, readErr)
 		for _, pair := range pairs {
 			unit[pair[1]] = append(unit[pair[1]], strings.NewReplacer("%%", "%", "%i", instance).Replace(pair[2]))
@@ -129,8 +126,8 @@ func readUnit(names []string, instance string) (unit map[string][]string, err er
 	return unit, err
 }
 
-func assignments(file string) ([][]string, error) {
-	text, err := fs.ReadFile(Root, file)
+func assignments(root fs.FS, file string) ([][]string, error) {
+	text, err := fs.ReadFile(root, file)
 	return assignment.FindAllStringSubmatch(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(string(text)), -1), err
 }
 

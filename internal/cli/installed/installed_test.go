@@ -11,16 +11,14 @@ import (
 func FuzzFind(f *testing.F) {
 	f.Add("[Service]\nUser=keelson\nEnvironmentFile=-/env\nExecStart=/usr/bin/keelson \\\n '--name=a b' $FLAGS\n", "FLAGS=\"--debug\"\n")
 	f.Add("EnvironmentFile=%i\nExecStart=\n", "")
-	machine := Root
-	f.Cleanup(func() { Root = machine })
 	f.Fuzz(func(t *testing.T, unit, variables string) {
 		find := func(ending string) *Service {
 			saved := strings.NewReplacer("\r", "", "\n", ending)
-			Root = fstest.MapFS{
+			root := fstest.MapFS{
 				"etc/systemd/system/keelson.service": {Data: []byte(saved.Replace(unit))},
 				"env":                                {Data: []byte(saved.Replace(variables))},
 			}
-			s, _ := Find("")
+			s, _ := Find(root, "")
 			return s
 		}
 		if unix, windows := find("\n"), find("\r\n"); !reflect.DeepEqual(unix, windows) {

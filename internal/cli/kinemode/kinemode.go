@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/serve"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/version"
@@ -52,6 +53,7 @@ func run(ctx context.Context, s *settings, environ []string) error {
 	if err != nil {
 		return err
 	}
+	c.Server.Host = cli.HostOf(ctx)
 	c.Server.LazySync = s.lazySync
 	c.Server.Kine = &embed.KineConfig{Endpoint: s.endpoint, Database: s.database}
 	return serve.RunWith(ctx, c, func(log *logrus.Entry) {

@@ -18,11 +18,11 @@ func LetInherit(flags *cli.DataFlags, args, environ []string) {
 	}
 	service := &installed.Service{Args: args, Environ: environ}
 	m := &switchover.Machine{
-		DataDir: c.Server.DataDir, ConfigFile: c.ConfigFile,
+		Host: c.Server.Host, Root: c.Server.Host.Path(""), DataDir: c.Server.DataDir, ConfigFile: c.ConfigFile,
 		HasS3Keys:     s3config.HasKeys(environ) || flags.Flags.Changed("snapshot-s3-env-file"),
 		HasSetting:    func(name string) bool { return isChosen(flags, name) },
 		Setting:       func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
-		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
+		CheckSettings: func(added [][2]string) error { return checkSettings(c.Server.Host, service, added) },
 	}
 	c.Server.Cluster.Inherit = func(peerURL string, shared map[string]string) error { return join.Inherit(m, peerURL, shared) }
 }

@@ -2,8 +2,6 @@ package migrate
 
 import (
 	"errors"
-	"os"
-	"os/signal"
 	"strings"
 	"syscall"
 	"time"
@@ -119,10 +117,11 @@ func (o *joinOptions) run(cmd *cobra.Command, args []string) error {
 	if err := o.parse(args); err != nil {
 		return err
 	}
-	if os.Geteuid() != 0 {
+	h := cli.HostOf(cmd.Context())
+	if !h.OS().IsAdmin() {
 		return errors.New("join stops and starts services: run it as root")
 	}
-	lock, err := lockMachine()
+	lock, err := lockMachine(h)
 	if err != nil {
 		return err
 	}
@@ -155,7 +154,7 @@ func (o *joinOptions) run(cmd *cobra.Command, args []string) error {
 }
 
 func (o *joinOptions) plan(cmd *cobra.Command) (*join.Plan, error) {
-	service, err := installed.Find("")
+	service, err := installed.Find(cli.HostOf(cmd.Context()).Files(), "")
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +164,7 @@ func (o *joinOptions) plan(cmd *cobra.Command) (*join.Plan, error) {
 	}
 	ctx := waiting.With(cmd.Context(), waiting.NewReporter(cmd.ErrOrStderr()))
 	return join.New(ctx, m, o.Request, func(tokenFile string) join.Peers {
-		return cluster.Visitor{Dir: m.DataDir, TokenFile: tokenFile}
+		return cluster.Visitor{Dir: m.DataDir, TokenFile: tokenFile, Host: m.Host}
 	})
 }
 
@@ -194,7 +193,7 @@ func (o *joinOptions) carryOut(cmd *cobra.Command, j *join.Plan) error {
 	}
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	signal.Ignore(syscall.SIGPIPE) // a dropped ssh session must not leave the node stopped
+	cli.HostOf(ctx).Signals().Ignore(syscall.SIGPIPE) // a dropped ssh session must not leave the node stopped
 	began := time.Now()
 	err := j.Run(ctx, func(step string) {
 		summary, _, _ := strings.Cut(step, ":\n")

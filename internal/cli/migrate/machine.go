@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -38,7 +37,8 @@ const (
 
 // packagedService stands in for packaging/keelson.yaml in a dry run before the installation. Its values give way to etcd's.
 var packagedService = installed.Service{Name: "keelson", User: "keelson", Systemd: true, Args: []string{
-	"--data-dir=/var/lib/keelson", "--listen-client-urls=" + cli.PackagedServer, "--snapshot-schedule=@daily", "--snapshot-dir=/var/backups/keelson",
+	"--data-dir=/var/lib/keelson", "--listen-client-urls=unix:///run/keelson/keelson.sock",
+	"--snapshot-schedule=@daily", "--snapshot-dir=/var/backups/keelson",
 	"--listen-metrics-urls=http://127.0.0.1:2381", "--compact-early=true", "--history-retention=24h0m0s",
 }}
 
@@ -46,6 +46,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 	if service == nil || !service.Systemd {
 		return nil, switchover.ErrLayout.Errorf("the systemd service keelson is not installed")
 	}
+	h := cli.HostOf(cmd.Context())
 	flags := cli.NewDataFlags()
 	if err := flags.Flags.Parse(config.Args(service.Args, flags.Flags)); err != nil {
 		return nil, fmt.Errorf("keelson.service: %w", err)
@@ -59,22 +60,23 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 	}
 	server, dir := flags.Config.Server, data.Directory()
 	isNode := server.Cluster.InitialCluster != "" || len(server.Cluster.FlagsForNodes()) > 0
-	if dir == "" || !slices.Contains(server.ListenClientURLs, cli.PackagedServer) {
-		return nil, switchover.ErrLayout.Errorf("the keelson service is not a server on SQLite that listens on %s", cli.PackagedServer)
+	if dir == "" || !slices.Contains(server.ListenClientURLs, cli.PackagedServer(h)) {
+		return nil, switchover.ErrLayout.Errorf("the keelson service is not a server on SQLite that listens on %s", cli.PackagedServer(h))
 	}
 	state := func(ctx context.Context) (snapshot.State, error) {
 		if !layout.Inspect(dir).Database {
 			return snapshot.State{}, nil
 		}
 		if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
-			return stateOf(ctx, cmd, cli.ServerLocation(cli.PackagedServer))
+			return stateOf(ctx, cmd, cli.ServerLocation(cli.PackagedServer(h)))
 		}
 		return stateOf(ctx, cmd, data)
 	}
 	return &switchover.Machine{
+		Host: h, Root: h.Path(""),
 		DataDir: dir, User: cmp.Or(service.User, "root"), Quota: cmp.Or(server.QuotaBackendBytes, embed.DefaultQuotaBytes),
 		Version: version.Version(), IsNode: isNode,
-		CheckSettings: func(added [][2]string) error { return checkSettings(service, added) },
+		CheckSettings: func(added [][2]string) error { return checkSettings(h, service, added) },
 		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
 		ConfigFile: flags.Config.ConfigFile, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
 		HasSetting: func(name string) bool { return isChosen(flags, name) },
@@ -131,7 +133,7 @@ func oldState(ctx context.Context, path string) (snapshot.State, error) {
 }
 
 func stateOf(ctx context.Context, cmd cli.Caller, from cli.Location) (snapshot.State, error) {
-	src, err := cli.DefaultAccess().Open(ctx, cmd, from, false)
+	src, err := cli.DefaultAccess(cli.HostOf(ctx)).Open(ctx, cmd, from, false)
 	if err != nil {
 		return snapshot.State{}, err
 	}
@@ -141,8 +143,7 @@ func stateOf(ctx context.Context, cmd cli.Caller, from cli.Location) (snapshot.S
 // execute runs keelson's own commands in this process, so that none outlives a killed migration.
 func execute(ctx context.Context, args ...string) (string, error) {
 	if args[0] != "keelson" {
-		out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
-		return string(out), cmp.Or(ctx.Err(), err)
+		return cli.HostOf(ctx).OS().Exec(ctx, args...)
 	}
 	var out strings.Builder
 	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}

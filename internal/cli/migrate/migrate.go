@@ -4,7 +4,6 @@ package migrate
 import (
 	"errors"
 	"os"
-	"os/signal"
 	"strings"
 	"syscall"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
@@ -56,10 +56,11 @@ func Command() *cobra.Command {
 }
 
 func run(cmd *cobra.Command, o options) error {
-	if os.Geteuid() != 0 {
+	h := cli.HostOf(cmd.Context())
+	if !h.OS().IsAdmin() {
 		return errors.New("migrate stops and starts services: run it as root")
 	}
-	service, err := installed.Find("")
+	service, err := installed.Find(h.Files(), "")
 	switch {
 	case err != nil:
 		return explain(nil, err)
@@ -67,7 +68,7 @@ func run(cmd *cobra.Command, o options) error {
 		cli.Notef(cmd, "keelson's package is not installed, so this plan assumes its default settings")
 		service = &packagedService
 	default:
-		lock, err := lockMachine()
+		lock, err := lockMachine(h)
 		if err != nil {
 			return err
 		}
@@ -96,7 +97,7 @@ func run(cmd *cobra.Command, o options) error {
 	}
 	ctx, stop := cli.Interruptible(cmd)
 	defer stop()
-	signal.Ignore(syscall.SIGPIPE) // a dropped ssh session or an interrupted tee must not leave the API down
+	cli.HostOf(ctx).Signals().Ignore(syscall.SIGPIPE) // a dropped ssh session or an interrupted tee must not leave the API down
 	began := time.Now()
 	err = p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) })
 	if p.Kept != "" {
@@ -118,8 +119,8 @@ func run(cmd *cobra.Command, o options) error {
 }
 
 // lockMachine keeps other migrations out until the file is closed.
-func lockMachine() (*os.File, error) {
-	lock, err := os.Open(configDir)
+func lockMachine(h system.Host) (*os.File, error) {
+	lock, err := os.Open(h.Path(configDir))
 	if err != nil {
 		return nil, advice.Hint(err, ": install keelson's deb or rpm package first, or follow docs/migration.md")
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -30,13 +31,14 @@ func withSettings(service *installed.Service, added [][2]string) (*cli.DataFlags
 	return flags, flags.Flags.Parse(config.Args(args, flags.Flags))
 }
 
-func checkSettings(service *installed.Service, added [][2]string) error {
+func checkSettings(h system.Host, service *installed.Service, added [][2]string) error {
 	flags, err := withSettings(service, added)
+	flags.Config.Server.Host = h
 	if err == nil {
 		err = flags.Config.Load(flags.Flags, service.Environ)
 	}
 	if server := flags.Config.Server; err == nil {
-		err = cli.CheckAddresses(slices.Concat(server.ListenClientURLs, server.ListenClientHTTPURLs, server.ListenMetricsURLs))
+		err = cli.CheckAddresses(h, slices.Concat(server.ListenClientURLs, server.ListenClientHTTPURLs, server.ListenMetricsURLs))
 	}
 	if err != nil {
 		return fmt.Errorf("keelson could not start with its new settings: %s", err.Error())

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
 
@@ -22,7 +23,7 @@ func NoteBadSettings(ctx context.Context, args, environ []string, why error) {
 			text += "\n" + string(file)
 		}
 	}
-	_, note := startup.Begin(ctx, strings.Split(findSetting(text, "listen.client.urls"), ","))
+	_, note := startup.Begin(ctx, cli.HostOf(ctx), strings.Split(findSetting(text, "listen.client.urls"), ","))
 	note.End(errors.New(jointoken.Mask(why.Error())))
 }
 

@@ -8,8 +8,6 @@ import (
 	"errors"
 	stdlog "log"
 	_ "net/http/pprof" // for --enable-pprof; package embed must not register it in its host
-	"os"
-	"os/signal"
 	"strings"
 	"sync"
 	"syscall"
@@ -45,7 +43,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	if len(urls) == 0 {
 		urls = []string{embed.DefaultClientURL}
 	}
-	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), urls)
+	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), c.Server.Host, urls)
 	err := run(ctx, c, prepare, note)
 	switch {
 	case errors.Is(err, datastore.ErrRemoved):
@@ -60,15 +58,14 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 }
 
 func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), note *startup.Note) error {
-	signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
+	signals := c.Server.Host.Signals()
+	signals.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 	logger, reopen, err := c.Log.Open()
 	if err != nil {
 		return err
 	}
 	defer outbox.FlushLog(logger)
 	log := logrus.NewEntry(logger)
-	redirectGRPCLog(log)
-	redirectDefaultLogs(log)
 	logStart(log, &c.Server)
 	if len(c.FromEtcd) > 0 {
 		log.WithField("variables", strings.Join(c.FromEtcd, ",")).Info("using etcd's environment variables")
@@ -80,20 +77,15 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), not
 		log.Warn(warning)
 	}
 
-	ctx, restore := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
-	defer restore()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	restore := handleStops(signals, stop)
+	defer restore()
 	hangups := &hangupHandler{log: log, reopen: reopen}
-	defer handleHangups(hangups, stop)()
+	defer handleHangups(signals, hangups, stop)()
 	c.Server.Logger = log
-	applyTimerSlack(log, c.TimerSlack)
-	limitMemory(log, &c.Server)
-	budgets := budgetsOf(&c.Server)
-	defer background(jobs.Memory, func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })()
-	defer background(jobs.Memory, manageHeap)()
-	if !c.Server.EnablePprof {
-		stopHeapProfile()
+	if c.Server.Host.HasProcess() {
+		defer tuneProcess(log, c)()
 	}
 	p := process{config: c.Server, log: log, note: note, hangups: hangups, restore: restore, prepare: sync.OnceFunc(func() { prepare(log) })}
 	for {
@@ -103,6 +95,24 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), not
 		log.Warn("the cluster has removed this node: starting again, to ask whether it may rejoin")
 		hangups.server.Store(nil)
 		note.Restarting()
+	}
+}
+
+// tuneProcess applies the settings that belong to the whole process, and manages its memory until stop is called.
+func tuneProcess(log *logrus.Entry, c *config.Config) (stop func()) {
+	redirectGRPCLog(log)
+	redirectDefaultLogs(log)
+	applyTimerSlack(log, c.TimerSlack)
+	limitMemory(log, &c.Server)
+	budgets := budgetsOf(&c.Server)
+	stopWatching := background(jobs.Memory, func(done <-chan struct{}) { watchMemoryPressure(log, budgets, done) })
+	stopManaging := background(jobs.Memory, manageHeap)
+	if !c.Server.EnablePprof {
+		stopHeapProfile()
+	}
+	return func() {
+		stopManaging()
+		stopWatching()
 	}
 }
 
@@ -193,7 +203,7 @@ func (w warnings) Write(line []byte) (int, error) {
 // logStart writes the first line of the log.
 func logStart(log *logrus.Entry, s *embed.Config) {
 	fields := logrus.Fields{
-		"version": version.Version(), "commit": version.Commit(), "pid": os.Getpid(),
+		"version": version.Version(), "commit": version.Commit(), "pid": s.Host.OS().PID(),
 		"listen": cmp.Or(strings.Join(s.ListenClientURLs, ","), embed.DefaultClientURL),
 	}
 	if dir, _, _ := s.Data(); dir != "" { // a database's URL may have a password; its driver names it

@@ -3,7 +3,7 @@ package serve
 import (
 	"errors"
 	"os"
-	"os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -12,8 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
+
+// handleStops calls stop when SIGTERM or SIGINT arrives. After restore, these signals end the process again.
+func handleStops(signal system.Signals, stop func()) (restore func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
+	end := background(jobs.Supervise, func(done <-chan struct{}) {
+		select {
+		case <-signals:
+			stop()
+		case <-done:
+		}
+	})
+	return sync.OnceFunc(func() {
+		signal.Stop(signals)
+		end()
+	})
+}
 
 // hangupHandler handles SIGHUP, which normally asks for a reload. If the server runs in the
 // foreground without nohup and its terminal closes, SIGHUP stops it.
@@ -25,7 +43,7 @@ type hangupHandler struct {
 }
 
 // handleHangups handles SIGHUP until end is called. It calls closed if the terminal closes.
-func handleHangups(h *hangupHandler, closed func()) (end func()) {
+func handleHangups(signal system.Signals, h *hangupHandler, closed func()) (end func()) {
 	h.foreground = !signal.Ignored(syscall.SIGHUP) && inForeground()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)

@@ -24,7 +24,7 @@ func (o *Flags) adoptSettings(locations []string) bool {
 	}
 	settings := o.settings
 	o.settings = nil // they can be read only once
-	service, environ, err := settings.FindService(o.environ)
+	service, environ, err := settings.FindService(cli.HostOf(o.cmd.Context()), o.environ)
 	if err == nil {
 		err = settings.Config.Read(settings.Flags, environ)
 	}

@@ -39,7 +39,7 @@ func (o *Flags) CompleteNamespace(ctx context.Context, _ []string, _ string) []s
 // names returns as many names of objects as it finds in time, including deleted ones. It asks only a server:
 // opening other data takes long, and can recover a database.
 func (o *Flags) names(ctx context.Context, kind string) (names []string) {
-	if o.Access.Complete(o.cmd.Flags(), o.environ) != nil {
+	if o.Access.Complete(o.cmd, o.environ) != nil {
 		return nil
 	}
 	o.Access.DialTimeout = cli.CompletionTimeout

@@ -131,7 +131,7 @@ func (o *Flags) OpenServer(ctx context.Context) (*Reader, *Session, error) {
 	if err := o.CheckNamespace(); err != nil {
 		return nil, nil, err
 	}
-	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
+	if err := o.Access.Complete(o.cmd, o.environ); err != nil {
 		return nil, nil, err
 	}
 	from, err := o.sources(o.withBucket(ctx))
@@ -172,7 +172,7 @@ func (o *Flags) keyPrefix() string {
 // Open opens the sources that the flags name, or only the newest if history is false. The
 // caller closes the result.
 func (o *Flags) Open(ctx context.Context, history bool) (*Reader, error) {
-	if err := o.Access.Complete(o.cmd.Flags(), o.environ); err != nil {
+	if err := o.Access.Complete(o.cmd, o.environ); err != nil {
 		return nil, err
 	}
 	o.adoption.Do(o.adoptAPIFiles)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
@@ -24,12 +25,12 @@ import (
 // datastore of this machine's control plane, whose certificates it then selects.
 func (o *Flags) localServer(ctx context.Context) (string, error) {
 	c := o.Access.Config
-	plane, err := switchover.FindControlPlane("")
+	plane, err := switchover.FindControlPlane(c.Host.Path(""))
 	if c.CACert+c.Cert+c.Key == "" {
 		c.CACert, c.Cert, c.Key = plane.CA, plane.Cert, plane.Key
 	}
-	if plane.Endpoint == "" && err == nil || cli.ServiceRuns() || servesPlainText(ctx, c) {
-		return cli.NearestServer(ctx, o.Access.Config, cli.DefaultServer, cli.PackagedServer), nil
+	if plane.Endpoint == "" && err == nil || cli.ServiceRuns(c.Host) || servesPlainText(ctx, c) {
+		return cli.NearestServer(ctx, o.Access.Config, cli.DefaultServer, cli.PackagedServer(c.Host)), nil
 	}
 	if err != nil {
 		return "", fmt.Errorf("to read this machine's cluster, run the command with sudo, or name a source with --from: %w", err)
@@ -42,14 +43,19 @@ func (o *Flags) localServer(ctx context.Context) (string, error) {
 // servesPlainText reports whether the default server listens without TLS. With the certificates in c, etcd logs no rejection.
 func servesPlainText(ctx context.Context, c remote.Config) bool {
 	settings, _ := c.TLS() // connecting reports the error
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 5 * time.Second}, Config: settings}
-	conn, err := dialer.DialContext(ctx, "tcp", cli.DefaultAddress)
-	if err == nil {
-		_ = conn.Close()
-		return false
+	settings = cmp.Or(settings, new(tls.Config)).Clone()
+	settings.ServerName, _, _ = net.SplitHostPort(cli.DefaultAddress)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	conn, err := dialing.Connect(ctx, c.Host, cli.DefaultAddress)
+	if err != nil {
+		return !errors.Is(err, syscall.ECONNREFUSED)
 	}
+	secure := tls.Client(conn, settings)
+	defer secure.Close()
+	err = secure.HandshakeContext(ctx)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
-	return !unverified && !errors.Is(err, syscall.ECONNREFUSED)
+	return err != nil && !unverified
 }
 
 // LocalKubeconfig returns the administrator's kubeconfig of this machine's control plane. It is empty if the user
@@ -58,7 +64,7 @@ func (o *Flags) LocalKubeconfig() string {
 	if o.namedSource() != "" {
 		return ""
 	}
-	plane, _ := switchover.FindControlPlane("") // zero if this user may not read it
+	plane, _ := switchover.FindControlPlane(o.Access.Host.Path("")) // zero if this user may not read it
 	return plane.Kubeconfig
 }
 
@@ -71,7 +77,7 @@ func (o *Flags) namedSource() string {
 // adoptAPIFiles uses the keys and the audit log of this machine's kube-apiserver, unless the source may belong
 // to another cluster. The user has not asked for them, so the command continues if they are unusable.
 func (o *Flags) adoptAPIFiles() {
-	if named := o.namedSource(); named != "" && cli.ServerLocation(named).Address != cli.PackagedServer {
+	if named := o.namedSource(); named != "" && cli.ServerLocation(named).Address != cli.PackagedServer(o.Access.Host) {
 		return
 	}
 	report := func(what, name string, err error) {

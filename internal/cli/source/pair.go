@@ -36,7 +36,7 @@ func (m *Pair) Close() error {
 // Open opens both sides.
 func (m *Pair) Open(ctx context.Context, flags *Flags) (err error) {
 	cmd := flags.cmd
-	if err := flags.Access.Complete(cmd.Flags(), flags.environ); err != nil {
+	if err := flags.Access.Complete(cmd, flags.environ); err != nil {
 		return err
 	}
 	var states [2]continuous.Moment

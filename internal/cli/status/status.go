@@ -12,7 +12,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -49,7 +48,7 @@ func addFlags(cmd *cobra.Command, timeout time.Duration) *flags {
 
 // prober checks the flags, and returns a Prober for them.
 func (f *flags) prober(ctx context.Context, cmd *cobra.Command, environ []string) (*probe.Prober, error) {
-	if err := f.Complete(cmd.Flags(), environ); err != nil {
+	if err := f.Complete(cmd, environ); err != nil {
 		return nil, err
 	}
 	began := time.Now()
@@ -101,14 +100,14 @@ func newStatus(environ []string) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		packaged := slices.Contains(f.Endpoints, cli.PackagedServer) || slices.Contains(f.Endpoints, cli.DefaultServer)
+		packaged := slices.Contains(f.Endpoints, cli.PackagedServer(f.Host)) || slices.Contains(f.Endpoints, cli.DefaultServer)
 		ctx := cmd.Context()
 		if *acknowledge {
 			ctx = health.Acknowledging(ctx)
 		}
 		r, _ := p.Report(ctx) // the report includes the error
 		if packaged {
-			addMigration(ctx, r, installed.Root)
+			addMigration(ctx, r, f.Host.Files())
 		}
 		if err := f.print(cmd, r, r.Text()); err != nil || r.Verdict == health.OK {
 			return err

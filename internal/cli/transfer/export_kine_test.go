@@ -15,7 +15,7 @@ func TestDatabaseIgnoresEtcdctlVariables(t *testing.T) {
 	cmd, dir := &cobra.Command{}, t.TempDir()
 	cmd.SetErr(io.Discard)
 	a := cli.AddAccessFlags(cmd, true)
-	if err := a.Complete(cmd.Flags(), []string{"ETCDCTL_CACERT=leftover.crt", "ETCDCTL_CERT=leftover.crt", "ETCDCTL_KEY=leftover.key"}); err != nil {
+	if err := a.Complete(cmd, []string{"ETCDCTL_CACERT=leftover.crt", "ETCDCTL_CERT=leftover.crt", "ETCDCTL_KEY=leftover.key"}); err != nil {
 		t.Fatal(err)
 	}
 	to := cli.Location{Kind: cli.KindKine, Address: "mysql://u@unix(" + filepath.Join(dir, "s") + ")/d"}

@@ -118,7 +118,7 @@ func newTenantCommand(environ []string, use, short, force string, run func(*tena
 }
 
 func (c *tenantCommand) connect(ctx context.Context, environ []string) (err error) {
-	if err := c.access.Complete(c.cmd.Flags(), environ); err != nil {
+	if err := c.access.Complete(c.cmd, environ); err != nil {
 		return err
 	}
 	if err := c.access.FindEndpoints(ctx, c.cmd, cli.DefaultAddress); err != nil {

@@ -69,7 +69,7 @@ func (b *copyFlags) runE(environ []string, access *cli.AccessFlags, run func(ctx
 	return func(cmd *cobra.Command, _ []string) error {
 		ctx, stop := cli.Interruptible(cmd)
 		defer stop()
-		if err := access.Complete(cmd.Flags(), environ); err != nil {
+		if err := access.Complete(cmd, environ); err != nil {
 			return err
 		}
 		from, err := flagLocation(cmd, "from", b.from, environ)

@@ -81,7 +81,7 @@ func newVerify(environ []string) *cobra.Command {
 
 // readBoth reads both places.
 func readBoth(ctx context.Context, cmd *cobra.Command, access *cli.AccessFlags, environ, args []string) ([]*contents, error) {
-	if err := access.Complete(cmd.Flags(), environ); err != nil {
+	if err := access.Complete(cmd, environ); err != nil {
 		return nil, err
 	}
 	places, both := make([]cli.Location, len(args)), make([]*contents, len(args))

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // Linux's flags of an IPv6 address.
@@ -23,10 +25,10 @@ type Address struct {
 // Network is the addresses of a machine.
 type Network []Address
 
-// LocalNetwork returns this machine's addresses. Only Linux tells which of them do not last.
-func LocalNetwork() (Network, error) {
-	all, err := net.InterfaceAddrs()
-	table, _ := os.ReadFile("/proc/self/net/if_inet6") // missing without IPv6
+// LocalNetwork returns the addresses of h. Only Linux tells which of them do not last.
+func LocalNetwork(h system.Host) (Network, error) {
+	all, err := h.OS().Addresses()
+	table, _ := os.ReadFile(h.Path("/proc/self/net/if_inet6")) // missing without IPv6
 	return newNetwork(all, string(table)), err
 }
 

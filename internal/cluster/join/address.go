@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -40,9 +41,10 @@ type network struct {
 	source func(ctx context.Context, peerURL string) net.IP // from which the machine would send
 }
 
-func localNetwork() (network, error) {
-	own, err := clusterspec.LocalNetwork()
-	return network{own, lookup.Host, sourceOf}, err
+func localNetwork(h system.Host) (network, error) {
+	own, err := clusterspec.LocalNetwork(h)
+	source := func(ctx context.Context, peerURL string) net.IP { return sourceOf(ctx, h, peerURL) }
+	return network{own, lookup.Host, source}, err
 }
 
 func (n network) resolve(ctx context.Context, peerURL string) (ips []net.IP) {
@@ -138,8 +140,8 @@ func (p *Plan) targets(ctx context.Context) []string {
 }
 
 // sourceOf asks the routing table, and sends nothing.
-func sourceOf(ctx context.Context, peerURL string) net.IP {
-	conn, err := new(net.Dialer).DialContext(ctx, "udp", strings.TrimPrefix(peerURL, "https://"))
+func sourceOf(ctx context.Context, h system.Host, peerURL string) net.IP {
+	conn, err := h.OS().Dial(ctx, net.Dialer{}, "udp", strings.TrimPrefix(peerURL, "https://"))
 	if err != nil {
 		return nil
 	}

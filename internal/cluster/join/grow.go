@@ -83,7 +83,7 @@ func (p *Plan) onThisMachine(list string) string {
 func Inherit(m *switchover.Machine, peerURL string, shared map[string]string) (err error) {
 	p := &Plan{Machine: m, Job: JobAdd}
 	p.OwnURL, p.Settings = peerURL, shared
-	if p.network, err = localNetwork(); err != nil {
+	if p.network, err = localNetwork(p.Host); err != nil {
 		return err
 	}
 	path := filepath.Join(m.DataDir, layout.Inherited)

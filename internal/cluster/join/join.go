@@ -123,7 +123,7 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 }
 
 func (p *Plan) observe(ctx context.Context) (err error) {
-	if p.network, err = localNetwork(); err != nil {
+	if p.network, err = localNetwork(p.Host); err != nil {
 		return err
 	}
 	id, _, _ := raftlog.Identify(p.DataDir) // Look reports damage
@@ -148,7 +148,7 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return p.network.local(ctx, url) == p.OwnURL }) {
 		p.Own.PeerURLs = []string{p.OwnURL} // the list may have a name for it
 	}
-	p.seated = memberfile.IsHere(p.DataDir)
+	p.seated = memberfile.IsHere(p.Host, p.DataDir)
 	p.hasData = p.isNode() || p.Damage != nil
 	if !p.hasData && !p.Empty {
 		revision, err := p.Revision(ctx)

@@ -102,7 +102,7 @@ func askOnce(ctx context.Context, store objstore.Store, in informant) (string, e
 
 func (p *Plan) askBackup(ctx context.Context, store objstore.Store) (server string, _ error) {
 	writer, running, err := continuous.AskWriter(ctx, store)
-	isOwn := running && writer.RanIn(p.DataDir) && p.Job == JobResume // a single server on this machine
+	isOwn := running && writer.RanIn(p.Host, p.DataDir) && p.Job == JobResume // a single server on this machine
 	if !running || isOwn && p.Systemctl(ctx, "is-active keelson") == nil {
 		return "", err
 	}

@@ -71,7 +71,9 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		p.add(text, func(context.Context) error { return p.generate(settings) })
 	}
 	if takesSeat {
-		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error { return memberfile.Take(p.DataDir, nil) })
+		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error {
+			return memberfile.Take(p.Host, p.DataDir, nil)
+		})
 	}
 	if claimed := filepath.Join(p.DataDir, layout.Claimed); p.Job != JobAdd && exists(claimed) {
 		if !p.Recover {
@@ -126,7 +128,7 @@ func (p *Plan) checkPeerPort(ctx context.Context) error {
 	if p.Running || p.Node.TokenFile != "" && p.Systemctl(ctx, "is-active keelson") == nil {
 		return nil
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", strings.TrimPrefix(p.OwnURL, "https://"))
+	l, err := p.Host.OS().Listen(ctx, net.ListenConfig{}, "tcp", strings.TrimPrefix(p.OwnURL, "https://"))
 	if err != nil {
 		return ErrNoAddress.Errorf("keelson cannot use its peer port: %w", err)
 	}
@@ -208,7 +210,7 @@ func (p *Plan) start(ctx context.Context) error {
 func (p *Plan) awaitNode(ctx context.Context, began time.Time) error {
 	var failure error
 	err := p.Await(ctx, "keelson", func() error {
-		note := startup.Read(p.Socket())
+		note := startup.Read(p.Host, p.Socket())
 		if note.Failed.After(began) {
 			failure = fmt.Errorf("keelson cannot start: %s", note.Failure)
 			return nil

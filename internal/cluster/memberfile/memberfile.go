@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -34,22 +35,22 @@ func Load(dir string) (s Seat) {
 }
 
 // holder ignores --machine-name, which a copy would share.
-func holder(dir string) lineage.Writer {
-	w := lineage.Here("", "", dir)
+func holder(h system.Host, dir string) lineage.Writer {
+	w := lineage.Here(h, "", "", dir)
 	w.Server = w.Host // the only fact about a container
 	return w
 }
 
 // IsHere reports whether dir is known to be where its member has last run.
-func IsHere(dir string) bool { return Load(dir).Holder.Is(holder(dir)) }
+func IsHere(h system.Host, dir string) bool { return Load(dir).Holder.Is(holder(h, dir)) }
 
 // Take records that the member runs here, with others at peerURLs. A founder keeps its record until it is joined.
-func Take(dir string, peerURLs []string) error {
+func Take(h system.Host, dir string, peerURLs []string) error {
 	s := Seat{PeerURLs: peerURLs}
 	if len(peerURLs) == 0 {
 		s = Load(dir)
 	}
-	s.Holder = holder(dir)
+	s.Holder = holder(h, dir)
 	return s.save(dir)
 }
 

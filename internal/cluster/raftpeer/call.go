@@ -12,20 +12,27 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
+
+// Caller reaches nodes to which there is no lasting connection.
+type Caller struct {
+	Host        system.Host
+	Credentials credentials.TransportCredentials
+}
 
 // Call makes one call, with JSON messages, on a new connection to address. The other node's
 // certificate is checked against the host of named, from which address was resolved. A failed
 // TLS handshake is a listen.ErrHandshake.
-func Call(ctx context.Context, address, named string, creds credentials.TransportCredentials, method string, request, response any) error {
-	return Visit(address, named, creds, func(conn *grpc.ClientConn) error { return Invoke(ctx, conn, method, request, response) })
+func (c Caller) Call(ctx context.Context, address, named, method string, request, response any) error {
+	return c.Visit(address, named, func(conn *grpc.ClientConn) error { return Invoke(ctx, conn, method, request, response) })
 }
 
 // Visit is Call for any use of the connection.
-func Visit(address, named string, creds credentials.TransportCredentials, use func(*grpc.ClientConn) error) error {
-	recorded := recording(creds)
+func (c Caller) Visit(address, named string, use func(*grpc.ClientConn) error) error {
+	recorded := recording(c.Credentials)
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(recorded), grpc.WithAuthority(serverName(named)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialing.Connect(ctx, address) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialing.Connect(ctx, c.Host, address) }))
 	if err != nil {
 		return err
 	}

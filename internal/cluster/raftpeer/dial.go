@@ -9,11 +9,12 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // dial returns a connection to the first of addresses, each host:port or
 // unix:path, that answers. It does not block.
-func dial(addresses []string, creds *recordingCreds, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+func dial(from system.Host, addresses []string, creds *recordingCreds, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	state := resolver.State{}
 	for _, address := range addresses {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: address, ServerName: serverName(address)})
@@ -21,7 +22,7 @@ func dial(addresses []string, creds *recordingCreds, opts ...grpc.DialOption) (*
 	names := manual.NewBuilderWithScheme("node")
 	names.InitialState(state)
 	return grpc.NewClient(names.Scheme()+":///node", append([]grpc.DialOption{
-		grpc.WithResolvers(names), grpc.WithContextDialer(dialing.Connect), grpc.WithTransportCredentials(creds),
+		grpc.WithResolvers(names), dialing.From(from), grpc.WithTransportCredentials(creds),
 	}, opts...)...)
 }
 

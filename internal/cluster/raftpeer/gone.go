@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // When the leader's process exits, its connections close and its host refuses new ones.
@@ -58,17 +59,17 @@ func (ps *Peers) checkGone(ctx context.Context, id uint64) {
 	ps.mu.Lock()
 	p := ps.peers[id]
 	ps.mu.Unlock()
-	if p != nil && refuses(ctx, p.addresses) {
+	if p != nil && refuses(ctx, ps.opt.Host, p.addresses) {
 		node.LeaderGone(id)
 	}
 }
 
 // refuses reports whether every address actively refuses connections.
-func refuses(ctx context.Context, addresses []string) bool {
+func refuses(ctx context.Context, from system.Host, addresses []string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for _, address := range addresses {
-		conn, err := dialing.Connect(ctx, address)
+		conn, err := dialing.Connect(ctx, from, address)
 		if err == nil {
 			_ = conn.Close()
 			return false

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -34,8 +33,8 @@ func (e LogEnd) After(other LogEnd) bool {
 
 // AskCluster describes the cluster of the node at address, and decodes its member list into
 // members, a pointer. linearizable is passed to Membership.Members.
-func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, linearizable bool, members any) (ClusterInfo, error) {
-	conn, err := dial([]string{address}, recording(creds))
+func (c Caller) AskCluster(ctx context.Context, address string, linearizable bool, members any) (ClusterInfo, error) {
+	conn, err := dial(c.Host, []string{address}, recording(c.Credentials))
 	if err != nil {
 		return ClusterInfo{}, err
 	}

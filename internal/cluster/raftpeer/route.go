@@ -9,12 +9,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // route makes the connections to one node, and closes one that leads to the node's former address.
 // Pods can inherit each other's addresses while DNS is out of date. The wrong node then refuses
 // every stream but keeps the connection, so gRPC would never resolve the name again.
 type route struct {
+	from   system.Host
 	lookup lookupFunc
 	last   atomic.Pointer[dialed] // nil if the last attempt failed
 	doubts chan struct{}
@@ -30,7 +32,7 @@ type dialed struct {
 
 func (r *route) connect(ctx context.Context, address string) (net.Conn, error) {
 	r.last.Store(nil)
-	conn, err := dialing.Connect(ctx, address)
+	conn, err := dialing.Connect(ctx, r.from, address)
 	if err == nil {
 		r.last.Store(&dialed{conn, address})
 	}

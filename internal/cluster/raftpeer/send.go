@@ -94,8 +94,8 @@ func (ps *Peers) dial(id uint64, addresses []string) (*peer, error) {
 func (ps *Peers) open(q *queue, addresses []string) (err error) {
 	q.waiting = make(chan *raftpb.Message, queued)
 	q.creds = recording(ps.opt.Credentials)
-	q.route = &route{lookup: ps.lookup, doubts: make(chan struct{}, 1)}
-	q.conn, err = dial(addresses, q.creds, grpc.WithContextDialer(q.route.connect),
+	q.route = &route{from: ps.opt.Host, lookup: ps.lookup, doubts: make(chan struct{}, 1)}
+	q.conn, err = dial(ps.opt.Host, addresses, q.creds, grpc.WithContextDialer(q.route.connect),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: sendTimeout,

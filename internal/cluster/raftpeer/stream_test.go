@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -30,7 +31,7 @@ func TestStreamThatGRPCReopens(t *testing.T) {
 	open := func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 		return reopenedStream{canceled: ctx.Done()}, nil
 	}
-	conn, err := dial(nil, recording(nil), grpc.WithStreamInterceptor(open))
+	conn, err := dial(system.Host{}, nil, recording(nil), grpc.WithStreamInterceptor(open))
 	testaid.Must(t, err)
 	defer conn.Close()
 	synctest.Test(t, func(t *testing.T) {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -75,6 +76,9 @@ type Options struct {
 
 	// Actions can forbid, and records, the handover after a damaged snapshot. If it is nil, that is allowed.
 	Actions *jobs.Actions
+
+	// Host is the machine from which to connect. The zero value is this one.
+	Host system.Host
 
 	Logger *logrus.Entry
 }

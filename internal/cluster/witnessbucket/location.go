@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,8 +42,8 @@ func IsLoopback(location string, s3 s3config.Options) bool {
 	if last, ok := resolved.Load(u.Hostname()); ok {
 		ip, _ = last.(net.IP)
 	}
-	own, _ := net.InterfaceAddrs() // without them, only a note is missing
-	host, _ := os.Hostname()       // likewise
+	own, _ := s3.Host.OS().Addresses() // without them, only a note is missing
+	host := s3.Host.Name()
 	named := strings.EqualFold(u.Hostname(), "localhost") || host != "" && strings.EqualFold(u.Hostname(), host)
 	return named || ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
 		subnet, ok := a.(*net.IPNet)

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // TestDelivery calls /secret?id=secret, which redirects to a path of an HTTPS server if the case has one.
@@ -58,7 +60,7 @@ func TestDelivery(t *testing.T) {
 			}
 			service := httptest.NewServer(first)
 			defer service.Close()
-			p := New(service.URL + same)
+			p := New(system.Host{}, service.URL+same)
 			p.client.Transport = target.Client().Transport
 			got := p.call(t.Context())
 			if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") || strings.Contains(got, "secret") {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 const (
@@ -35,12 +36,12 @@ type Pinger struct {
 var pasted = regexp.MustCompile(`^['"]?((?i:https?)://[^\s'"/][^\s'"]*)['"]?(\s+#.*)?$`)
 
 // New returns a Pinger. An invalid URL only fails its calls, because monitoring must not keep a server from starting.
-func New(address string) *Pinger {
+func New(from system.Host, address string) *Pinger {
 	valid := ""
 	if m := pasted.FindStringSubmatch(secretfile.Trim(address)); m != nil {
 		valid = m[1]
 	}
-	dialer := &lookup.Dialer{Timeout: timeout, KeepAlive: -1} // probes would cost more traffic than the calls
+	dialer := &lookup.Dialer{From: from, Timeout: timeout, KeepAlive: -1} // probes would cost more traffic than the calls
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, DialContext: dialer.DialContext, TLSHandshakeTimeout: timeout, DisableCompression: true,
 		TLSClientConfig: &tls.Config{ClientSessionCache: tls.NewLRUClientSessionCache(2)},

@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 func TestCall(t *testing.T) {
@@ -43,7 +45,7 @@ func TestCall(t *testing.T) {
 		"https:///secret":                  "not a valid",
 		untrusted.URL + "/secret":          "certificate",
 	} {
-		got := New(url).call(t.Context())
+		got := New(system.Host{}, url).call(t.Context())
 		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "secret") {
 			t.Errorf("%s: %q, want %q", url, got, want)
 		}

@@ -151,7 +151,8 @@ func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) (health
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true, DialContext: new(lookup.Dialer).DialContext}
+	dialer := &lookup.Dialer{From: c.Host}
+	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true, DialContext: dialer.DialContext}
 	scheme, address, _ := strings.Cut(endpoint, ":")
 	address = strings.TrimPrefix(address, "//")
 	host := strings.TrimSuffix(address, "/")
@@ -160,7 +161,7 @@ func fetchMetrics(ctx context.Context, c remote.Config, endpoint string) (health
 	case "unix", "unixs":
 		host = "localhost"
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", address)
+			return dialer.DialContext(ctx, "unix", address)
 		}
 	default:
 		host = endpoint

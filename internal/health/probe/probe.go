@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/health"
@@ -63,7 +64,7 @@ func (p *Prober) Report(ctx context.Context) (*health.Report, error) {
 	for i, endpoint := range p.Config.Endpoints {
 		asking.Go(func() {
 			r, err := ask(ctx, p.Config, endpoint)
-			answers[i] = answer{endpoint, r, withNote(endpoint, err)}
+			answers[i] = answer{endpoint, r, withNote(p.Config.Host, endpoint, err)}
 		})
 	}
 	asking.Wait()
@@ -84,11 +85,11 @@ func (p *Prober) Report(ctx context.Context) (*health.Report, error) {
 }
 
 // withNote replaces the error of an endpoint with its server's own reason, if that server is on this machine.
-func withNote(endpoint string, err error) error {
+func withNote(h system.Host, endpoint string, err error) error {
 	if err == nil || errors.Is(err, ErrLogin) || errors.Is(err, errWaiting) || errors.Is(err, errStarting) {
 		return err
 	}
-	switch note := startup.Read(endpoint); {
+	switch note := startup.Read(h, endpoint); {
 	case note.Waiting != "":
 		return fmt.Errorf("%s %w: %s", endpoint, errStarting, note.Waiting)
 	case note.Failure != "":
@@ -237,7 +238,7 @@ func askForReport(ctx context.Context, c remote.Config) (*health.Report, error) 
 		return nil, err
 	}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: c.Endpoints, TLS: tlsConfig, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Endpoints)},
+		Endpoints: c.Endpoints, TLS: tlsConfig, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Host, c.Endpoints)},
 	})
 	if err != nil {
 		return nil, err

@@ -189,7 +189,7 @@ func (c cluster) agree(ctx context.Context, failure error, patience time.Duratio
 			told = true
 			announce(fmt.Sprintf("  %v; Ctrl-C returns to %s", missing, c.Datastore(c.Back)))
 		}
-		if note := startup.Read(c.Socket()); !c.Back && note.Failed.After(began) {
+		if note := startup.Read(c.Host, c.Socket()); !c.Back && note.Failed.After(began) {
 			failure = cmp.Or(failure, fmt.Errorf("keelson cannot start on this node: %s", note.Failure))
 		}
 		if names := c.returned(v.peers); len(names) > 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -28,7 +29,8 @@ type Backups struct{ Snapshots, Continuous string }
 
 // Machine is the host, with its keelson service.
 type Machine struct {
-	Root    string // a prefix of the well-known paths, for tests
+	Host    system.Host
+	Root    string // a prefix of the well-known paths; see system.OS
 	DataDir string
 	User    string
 	Quota   int64

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -56,7 +57,7 @@ func (c cluster) withStore(ctx context.Context, keelson bool, use func(context.C
 // connect connects to etcd, or with nil, to keelson. It does so for each use, because k3s may renew its certificates when it starts.
 func (m *Machine) connect(ctx context.Context, etcd *etcdTLS, use func(context.Context, store) error) (err error) {
 	redial := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}, MinConnectTimeout: requestTimeout}
-	config := clientv3.Config{Endpoints: []string{m.Socket()}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithConnectParams(redial)}}
+	config := clientv3.Config{Endpoints: []string{m.Socket()}, Logger: zap.NewNop()}
 	if etcd != nil {
 		config.Endpoints = []string{etcd.Endpoint}
 		config.TLS, err = listen.ClientConfig(listen.TLSFiles{TrustedCAFile: m.Root + etcd.CA, CertFile: m.Root + etcd.Cert, KeyFile: m.Root + etcd.Key})
@@ -64,6 +65,7 @@ func (m *Machine) connect(ctx context.Context, etcd *etcdTLS, use func(context.C
 			return err
 		}
 	}
+	config.DialOptions = []grpc.DialOption{grpc.WithConnectParams(redial), dialing.ClientOption(m.Host, config.Endpoints)}
 	client, err := clientv3.New(config)
 	if err != nil {
 		return err

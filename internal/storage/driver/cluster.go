@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
@@ -89,11 +90,14 @@ func (c *ClusterConfig) SetDefaults() {
 }
 
 // ImpliedPeerURL returns this machine's URL if a node with a token is given none, or else "". All nodes can so have the same settings.
-func (c *ClusterConfig) ImpliedPeerURL() string {
+func (c *ClusterConfig) ImpliedPeerURL() string { return ImpliedPeerURL(system.Host{}, c) }
+
+// ImpliedPeerURL is the method of that name for the machine h.
+func ImpliedPeerURL(h system.Host, c *ClusterConfig) string {
 	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
 		return ""
 	}
-	own, _ := clusterspec.LocalNetwork() // the server then asks for the URL
+	own, _ := clusterspec.LocalNetwork(h) // the server then asks for the URL
 	return own.OwnURL(c.Join)
 }
 

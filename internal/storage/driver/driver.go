@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -69,6 +70,7 @@ type Config struct {
 	Cluster ClusterConfig
 	Logger  *logrus.Entry
 	Actions *jobs.Actions // nil allows all
+	Host    system.Host   // the zero value is this machine
 
 	SelfSignedCertValidity uint // how many years certificates of Cluster.PeerTLS.Auto are valid
 	ReusePort              bool // of the peer URLs; see listen.SocketOptions

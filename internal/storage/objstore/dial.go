@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // WithTimeout is context.WithTimeoutCause for calls of a Store, but does not count name lookups. A
@@ -43,8 +44,8 @@ func (t *timeout) await(ctx context.Context, address string) {
 }
 
 // dialPatiently returns a dial function whose connections fail after patience without progress.
-func dialPatiently(patience time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
-	dialer := &lookup.Dialer{Timeout: min(patience, 10*time.Second)}
+func dialPatiently(from system.Host, patience time.Duration) func(ctx context.Context, network, address string) (net.Conn, error) {
+	dialer := &lookup.Dialer{From: from, Timeout: min(patience, 10*time.Second)}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		if t, ok := ctx.Value(timeoutKey{}).(*timeout); ok {
 			t.await(ctx, address)

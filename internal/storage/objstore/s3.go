@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
@@ -49,6 +50,8 @@ const (
 
 // S3 is a Store in S3-compatible storage.
 type S3 struct {
+	from system.Host
+
 	bucket, prefix string
 	host           string
 	secure         bool
@@ -134,7 +137,8 @@ func (s *S3) setTransport(opt s3config.Resolved) error {
 		return fmt.Errorf("%w: %w", ErrUsage, err)
 	}
 	patience := cmp.Or(opt.Patience, defaultPatience)
-	transport.DialContext = dialPatiently(patience)
+	s.from = opt.Host
+	transport.DialContext = dialPatiently(s.from, patience)
 	transport.ResponseHeaderTimeout = patience
 	if opt.CAFile != "" {
 		if !s.secure {

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/system"
 )
 
 // Options say where in S3-compatible storage backups are kept. The credentials come from EnvFile,
@@ -25,7 +27,12 @@ type Options struct {
 	SSE       string        // server-side encryption: AES256, aws:kms or aws:kms:KEY-ID; empty: the bucket's default
 	HostStyle bool          // the bucket is in the host's name, whichever the provider
 	EnvFile   string        // has AWS variables
+
+	Host system.Host // from which to connect; the zero value is this machine
 }
+
+// IsSet reports whether o has any setting.
+func (o Options) IsSet() bool { return o != Options{Host: o.Host} }
 
 // Resolved are Options that the variables have completed.
 type Resolved struct {

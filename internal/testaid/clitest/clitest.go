@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/cmd"
@@ -142,10 +144,16 @@ func BelongTo(t *testing.T, uid int, dir string) {
 // Run runs a command in this process.
 func Run(t *testing.T, environ []string, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
+	return RunOn(t, hostOf(t), environ, args...)
+}
+
+// RunOn is Run on the machine h.
+func RunOn(t *testing.T, h system.Host, environ []string, args ...string) (stdout, stderr string, code int) {
+	t.Helper()
 	var out, errs bytes.Buffer
 	overdue := time.AfterFunc(5*time.Minute, func() { testaid.Abort(t, "keelson %s hangs", strings.Join(args, " ")) })
 	defer overdue.Stop()
-	code = cmd.Run(testaid.UntilAbort(t), args, environ, &out, &errs)
+	code = cmd.Run(cli.WithHost(testaid.UntilAbort(t), h), args, environ, &out, &errs)
 	return out.String(), errs.String(), code
 }
 

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -40,6 +41,8 @@ type Config struct {
 	DialTimeout time.Duration
 
 	FlagPrefix string // prefix of the flags' names in errors, such as "to-"
+
+	Host system.Host // from which to connect; the zero value is this machine
 }
 
 // defaultDialTimeout is the same as in etcdctl. A handshake on a slow machine fits into
@@ -67,7 +70,7 @@ func (c Config) dialTimeout() time.Duration { return cmp.Or(c.DialTimeout, defau
 // clientConfig returns the configuration of a client that does not log in.
 func (c Config) clientConfig() (config clientv3.Config, err error) {
 	config = clientv3.Config{
-		Endpoints: c.Endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Endpoints)},
+		Endpoints: c.Endpoints, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{dialing.ClientOption(c.Host, c.Endpoints)},
 		DialTimeout: c.dialTimeout(), DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 10 * time.Second,
 	}
 	config.TLS, err = c.TLS()

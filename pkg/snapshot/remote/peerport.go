@@ -24,7 +24,7 @@ func (c Config) onlyPeerPorts(ctx context.Context) bool {
 	// With no roots, each handshake fails and its error has the certificates.
 	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost", MinVersion: tls.VersionTLS12}
 	for _, endpoint := range c.Endpoints {
-		conn, err := dialing.Connect(ctx, endpoint)
+		conn, err := dialing.Connect(ctx, c.Host, endpoint)
 		if err != nil {
 			return false
 		}
