@@ -142,7 +142,7 @@ func (r rejoiner) setAside() error {
 	if err := os.MkdirAll(aside, 0o700); err != nil {
 		return err
 	}
-	for _, name := range []string{layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal} {
+	for _, name := range layout.SetAsideByReturn() {
 		if err := os.Rename(filepath.Join(r.dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

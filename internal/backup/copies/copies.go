@@ -185,7 +185,7 @@ func rewriteDirectory(ctx context.Context, path string, f *filter) error {
 		return err
 	}
 	// Closing the source has left all its data in the database.
-	for _, name := range []string{layout.NodeMarker, layout.Raft, layout.Journal, layout.Database + "-wal", layout.Database + "-shm"} {
+	for _, name := range layout.OutdatedInCopy() {
 		if err := errors.Join(os.RemoveAll(filepath.Join(path, name)), durable.Sync(path)); err != nil {
 			return err
 		}

@@ -69,9 +69,9 @@ func GiveToOwner(to driver.Offline, walDir string) error {
 	if owner.Uid == 0 {
 		return nil
 	}
-	err = chownEntries(to.Directory(), owner, layout.Restored...)
+	err = chownEntries(to.Directory(), owner, layout.Restored)
 	if entries, readErr := os.ReadDir(walDir); readErr == nil {
-		err = errors.Join(err, chownEntries(walDir, owner, layout.WAL))
+		err = errors.Join(err, chownEntries(walDir, owner, func(name string) bool { return name == layout.WAL }))
 		if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != layout.WAL && e.Name() != "lost+found" }) {
 			err = errors.Join(err, os.Chown(walDir, int(owner.Uid), int(owner.Gid)))
 		}
@@ -84,9 +84,9 @@ func GiveToOwner(to driver.Offline, walDir string) error {
 	return nil
 }
 
-// chownEntries changes the owner of these entries of dir, recursively. The owner may have put
+// chownEntries changes the owner of the selected entries of dir, recursively. The owner may have put
 // links there, so it never leaves dir.
-func chownEntries(dir string, owner *syscall.Stat_t, names ...string) error {
+func chownEntries(dir string, owner *syscall.Stat_t, selects func(name string) bool) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func chownEntries(dir string, owner *syscall.Stat_t, names ...string) error {
 		switch {
 		case err != nil, path == ".":
 			return err
-		case slices.Contains(names, top), strings.HasPrefix(top, keptPrefix):
+		case selects(top):
 			return root.Lchown(path, int(owner.Uid), int(owner.Gid))
 		case e.IsDir():
 			return fs.SkipDir

@@ -17,17 +17,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-const keptPrefix = "before-restore-"
-
-// dataFiles are the entries of a data directory that hold its data, in the order in which Empty removes them.
-var dataFiles = []string{
-	layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal,
-	layout.History, layout.BackupID, layout.Lineage, layout.Recovery, layout.Raft, layout.NodeMarker, layout.Lock,
-}
-
 // Kept returns the copies that earlier restores have kept in dir, and the highest revision among them.
 func Kept(dir string) (paths []string, highest int64) {
-	paths, _ = durable.Match(dir, keptPrefix+"*") // the next copy reports an unusable directory
+	paths, _ = durable.Match(dir, layout.BeforeRestore+"*") // the next copy reports an unusable directory
 	paths = slices.DeleteFunc(paths, func(path string) bool { return strings.Contains(filepath.Base(path), ".part-") })
 	for _, path := range paths {
 		highest = max(highest, KeptRevision(path))
@@ -37,24 +29,24 @@ func Kept(dir string) (paths []string, highest int64) {
 
 // KeptRevision returns the revision in the name of a copy.
 func KeptRevision(path string) (revision int64) {
-	_, _ = fmt.Sscanf(filepath.Base(path), keptPrefix+"%d", &revision) // 0 if it was renamed
+	_, _ = fmt.Sscanf(filepath.Base(path), layout.BeforeRestore+"%d", &revision) // 0 if it was renamed
 	return revision
 }
 
 // KeptName returns an unused path in dir for a copy of the data at a revision.
 func KeptName(dir string, revision int64, suffix string) string {
-	path := filepath.Join(dir, fmt.Sprint(keptPrefix, revision, suffix))
+	path := filepath.Join(dir, fmt.Sprint(layout.BeforeRestore, revision, suffix))
 	for n := 2; ; n++ {
 		if _, err := os.Lstat(path); err != nil {
 			return path
 		}
-		path = filepath.Join(dir, fmt.Sprint(keptPrefix, revision, "-", n, suffix))
+		path = filepath.Join(dir, fmt.Sprint(layout.BeforeRestore, revision, "-", n, suffix))
 	}
 }
 
 // RemoveUnfinished removes the partial copies of killed restores.
 func RemoveUnfinished(dir string) {
-	parts, _ := durable.Match(dir, keptPrefix+"*.part-*") // the next copy reports an unusable directory
+	parts, _ := durable.Match(dir, layout.BeforeRestore+"*.part-*") // the next copy reports an unusable directory
 	for _, part := range parts {
 		_ = os.RemoveAll(part)
 	}
@@ -62,7 +54,7 @@ func RemoveUnfinished(dir string) {
 
 // KeptBytes estimates the size of KeepFiles' copy of dir.
 func KeptBytes(dir string) (total int64) {
-	for _, name := range dataFiles {
+	for _, name := range layout.Copied() {
 		_ = filepath.Walk(filepath.Join(dir, name), func(_ string, info fs.FileInfo, err error) error { // the copy reports errors
 			if err == nil {
 				total += info.Size()
@@ -83,7 +75,7 @@ func KeepFiles(path string) error {
 	}
 	defer root.Close()
 	err = root.Mkdir(part, 0o700)
-	for _, name := range dataFiles {
+	for _, name := range layout.Copied() {
 		if err == nil && !layout.Lacks(dir, name) {
 			err = copyTree(root, name, root, filepath.Join(part, name))
 		}
@@ -133,7 +125,7 @@ func copyTree(from *os.Root, name string, to *os.Root, target string) error {
 // Empty removes the data of a stopped node, so that it joins a cluster like a new one. The database
 // goes first, so a server refuses whatever an interruption leaves.
 func Empty(dir string) error {
-	for _, name := range dataFiles {
+	for _, name := range layout.RemovedByRejoin() {
 		if name == layout.Raft {
 			if err := raftlog.Forget(dir); err != nil {
 				return err

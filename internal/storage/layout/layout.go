@@ -1,4 +1,5 @@
 // Package layout names the files of a data directory, and reports which of them a directory has.
+// Table says who writes each, and what a restore, a reset or a rejoin does to it.
 //
 // The marker files are separate on purpose: they have different lifetimes, some detect the loss of
 // others, and operators are told to delete them by name. Each is written with durable.Write, unless
@@ -10,11 +11,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 )
 
-// The entries of a data directory. A restore replaces or removes these.
+// The data, and what describes it.
 const (
 	Database   = "keelson.db"
 	Journal    = Database + "-batches" // synced batches that the database does not have yet
@@ -30,7 +29,7 @@ const (
 	Crashes    = "crashes"             // counts short runs until a clean stop; overwritten in place: see startup.Run
 )
 
-// A restore leaves these alone.
+// The other entries of a data directory.
 const (
 	Lock           = Database + ".lock"       // never synced; it also shows that a server has used the directory
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
@@ -41,6 +40,7 @@ const (
 	Recovering     = "recovering"             // keelson join --recover has not finished: see memberfile.Request
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production
 	EtcdImport     = "import-etcd.unfinished" // exists while etcd's data is imported
+	BeforeRestore  = "before-restore-"        // followed by a revision: the safety copy of replaced data
 	BeforeRepair   = "before-repair-"         // followed by the time: the original files of a repair
 	BeforeRejoin   = "before-rejoin"          // the database of a node that joins again by itself, until it has caught up
 	Purged         = "purged"                 // the last purge whose values were erased from the database and the Raft log
@@ -58,7 +58,7 @@ const (
 // It is not synced.
 const RestoredFrom = "restored-from"
 
-// The entries of Raft that belong to the replicated log. A restore removes them.
+// The entries of Raft that belong to the replicated log.
 const (
 	WAL         = "wal"          // a directory, or a link to one on another disk
 	Identity    = "node.json"    // the IDs of the node and its cluster
@@ -70,8 +70,7 @@ const (
 	Received    = "snapshot"     // a directory with the leader's snapshot, until it is installed
 )
 
-// The markers of a node, as paths in the data directory. A restore removes them, except that
-// one into a cluster keeps ForceUsed.
+// The markers of a node, as paths in the data directory. A restore into a cluster keeps ForceUsed.
 const (
 	// Claimed says why the node gave way to another cluster. It keeps a supervisor from restarting the node.
 	Claimed = Raft + "/claimed"
@@ -96,18 +95,6 @@ const Unexplained = "the cluster has not told this node why\n"
 func AwaitsReason(dir string) bool {
 	text, _ := os.ReadFile(filepath.Join(dir, Removed)) // a node without the file was not removed
 	return string(text) == Unexplained
-}
-
-// Restored lists the entries that a restore may create.
-var Restored = []string{
-	Rehearsal, Database, Lock, History, BackupID, Lineage, Purges, RestoredFrom, Seat, Recovery, NodeMarker, Raft, NewRaft,
-}
-
-// Protected reports whether a server reads the entry with this name beside its database.
-func Protected(name string) bool {
-	names := append([]string{Journal, Lazy, Repair, BackupLocation, PeerProtection, EtcdImport, Purged, SnapshotBaseline, LogBaseline}, Restored...)
-	names = append(names, Inherited, Crashes, Recovering)
-	return slices.Contains(names, name) || strings.HasPrefix(name, BeforeRepair)
 }
 
 // State is what the files of a data directory say about it. Without the directory's lock it may be out of date.

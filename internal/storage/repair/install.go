@@ -31,7 +31,7 @@ const (
 )
 
 // files belong together; the database is first.
-var files = []string{sqlite.FileName, sqlite.FileName + "-wal", sqlite.FileName + "-shm", sqlite.JournalName}
+var files = layout.DatabaseFiles()
 
 var errInstall = errors.New("the repaired database could not be installed")
 

@@ -254,9 +254,9 @@ func (im *Importer) complete(head eventlog.Head) error {
 // data.
 func (im *Importer) install() error {
 	dir := filepath.Dir(im.path)
-	stale := []string{filepath.Join(dir, NameFile), filepath.Join(dir, layout.Crashes)}
+	stale := tiedPaths(dir, layout.Label)
 	if !im.opt.Replace { // else the old database still needs them
-		stale = append(stale, im.path+"-shm", im.path+"-journal", im.path+journalSuffix)
+		stale = append(stale, tiedPaths(dir, layout.Sidecar)...)
 	}
 	steps := []func() error{
 		func() error { return remove(stale...) },
@@ -265,7 +265,7 @@ func (im *Importer) install() error {
 	if im.opt.Replace {
 		steps = append(steps,
 			func() error { return durable.Write(im.path, []byte(cutOff)) },
-			func() error { return remove(im.path+"-wal", im.path+"-shm", im.path+"-journal", im.path+journalSuffix) },
+			func() error { return remove(tiedPaths(dir, layout.Sidecar)...) },
 			im.opt.OnReplace,
 			func() error { return durable.Sync(dir) },
 		)
@@ -292,6 +292,13 @@ func (im *Importer) install() error {
 		}
 	}
 	return nil
+}
+
+func tiedPaths(dir string, tie layout.Tie) (paths []string) {
+	for _, name := range layout.Tied(tie) {
+		paths = append(paths, filepath.Join(dir, name))
+	}
+	return paths
 }
 
 // Abort ends an import and removes what was added.
