@@ -15,7 +15,9 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 # $(call prebuild,PROGRAMS) compiles programs ahead of the tests. On a busy machine, that could use up their time limit.
 prebuild = cd harness && $(AS_BUILT) go run ./cmd/tools $1
-CLUSTER_RELEASES = $(sort $(shell sed -n -E 's/^const .* = "([0-9a-f]{40})"$$/\1/p' cluster/*_test.go))
+# The latest release, and those that the cluster suite names. A comment marks the ones that only the full tier uses.
+CLUSTER_RELEASES = $(sort $(shell sed -n -E $(if $(filter gate,$(KEELSON_TIER)),-e '/not in the gate$$/d') \
+	-e 's/^const .* = "([0-9a-f]{40})".*/\1/p' harness/tools.go cluster/*_test.go))
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness

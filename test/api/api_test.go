@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477"
+const released = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it

@@ -88,7 +88,7 @@ func TestLeasesWithWitness(t *testing.T) {
 func TestLeasesBesideReleasedNode(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	programs := []string{harness.PreviousBinary(t), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
+	programs := []string{harness.ReleasedBinary(t, withSeats), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
 	c := startClusterOf(t, 3, func(i int) string { return programs[i] })
 	lead := func(x *node) {
 		faults.Retry(t, x.name+" leads", func(ctx context.Context) error {
@@ -103,5 +103,5 @@ func TestLeasesBesideReleasedNode(t *testing.T) {
 	age()
 	l.Renew(c.nodes[0].client)
 	lead(c.nodes[2])
-	l.Deadline(c.nodes[2].client, "a leader of the previous release")
+	l.Deadline(c.nodes[2].client, "a leader of an older release")
 }

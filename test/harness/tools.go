@@ -215,7 +215,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477"
+const released = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
