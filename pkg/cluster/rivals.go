@@ -165,8 +165,11 @@ func (r *rivals) errClaimed(what string) error {
 // checkClaimed refuses a start after giveWay has stopped the node, and notes an empty start.
 func (r *rivals) checkClaimed() error {
 	n := r.node
-	if what, err := os.ReadFile(filepath.Join(n.dir, layout.Claimed)); err == nil {
+	switch what, err := os.ReadFile(filepath.Join(n.dir, layout.Claimed)); {
+	case err == nil:
 		return r.errClaimed(string(what))
+	case !errors.Is(err, os.ErrNotExist):
+		return fmt.Errorf("cannot tell whether this node has given way to another cluster: %w", err)
 	}
 	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
 		r.founded = time.Now()

@@ -30,3 +30,14 @@ func TestGiveWayToConcurrentCallers(t *testing.T) {
 		t.Errorf("the next start: %v", err)
 	}
 }
+
+// A node that has given way must not serve again because its marker cannot be read.
+func TestUnreadableClaim(t *testing.T) {
+	n := &Node{dir: t.TempDir(), set: &settings{known: true}}
+	if err := os.MkdirAll(filepath.Join(n.dir, layout.Claimed), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := (&rivals{node: n}).checkClaimed(); err == nil {
+		t.Error("the node starts")
+	}
+}

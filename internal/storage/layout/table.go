@@ -127,7 +127,7 @@ var Table = []Entry{
 	{Raft + "/" + Forced, "pkg/raftlog", Member, Missing, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{Raft + "/" + Received, "pkg/raftlog", Member, Refused, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{Raft + "/receiving-*", "pkg/raftlog", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
-	{Claimed, "pkg/cluster", Member, Missing, Remove, Remove, Remove, Remove, Copy, Guarded},
+	{Claimed, "pkg/cluster", Member, Refused, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{Removed, "pkg/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{ForceUsed, "pkg/cluster", Member, NotRead, Replace, Replace, Remove, Remove, Copy, Guarded},
 	{ForceConfirmed, "pkg/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
