@@ -19,23 +19,41 @@ import (
 )
 
 // withSeats is the first release with seats, Node records and purge ledgers.
-const withSeats = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477"
+const withSeats = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477" // not in the gate
 
-func startReleasedJoiners(t *testing.T) (*cluster, []*joiner) {
+func startReleasedJoiners(t *testing.T, release string) (*cluster, []*joiner) {
 	c, all := newJoiners(t, 3)
 	for _, j := range all {
-		j.Program = harness.ReleasedBinary(t, withSeats)
+		j.Program = harness.ReleasedBinary(t, release)
 		j.launch()
 	}
 	c.formed(all)
 	return c, all
 }
 
+// registerNodes creates a Kubernetes Node through each member, and waits until the leader has recorded them.
+func (c *cluster) registerNodes() {
+	for _, x := range c.nodes {
+		putValue(c.t, x.client, "/registry/minions/"+x.name, `{"metadata":{"labels":{"node-role.kubernetes.io/control-plane":""}}}`)
+	}
+	harness.Eventually(c.t, "each member has a record", func() bool {
+		got, err := faults.Get(c.t, c.nodes[0].client, ".keelson/nodes/", clientv3.WithPrefix())
+		return err == nil && got.Count == int64(len(c.nodes))
+	})
+}
+
+func (c *cluster) deleteNode(name string) {
+	faults.Retry(c.t, "deleting a Node", func(ctx context.Context) error {
+		_, err := c.nodes[0].client.Delete(ctx, "/registry/minions/"+name)
+		return err
+	})
+}
+
 // TestReleasedSeat: only the seat that this release has stored tells the checkout that a node at a new address is no copy.
 func TestReleasedSeat(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t)
+	c, all := startReleasedJoiners(t, withSeats)
 	moved := all[2]
 	harness.Eventually(t, "the seat names the other members", func() bool {
 		seat, _ := os.ReadFile(filepath.Join(moved.Dir, "data", "seat")) // it may not be there yet
@@ -57,19 +75,10 @@ func TestReleasedSeat(t *testing.T) {
 func TestReleasedNodeRecords(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t)
-	client, gone := c.nodes[0].client, c.nodes[2].name
-	for _, x := range c.nodes {
-		putValue(t, client, "/registry/minions/"+x.name, `{"metadata":{"labels":{"node-role.kubernetes.io/control-plane":""}}}`)
-	}
-	harness.Eventually(t, "each member has a record", func() bool {
-		got, err := faults.Get(t, client, ".keelson/nodes/", clientv3.WithPrefix())
-		return err == nil && got.Count == 3
-	})
-	faults.Retry(t, "deleting the Node", func(ctx context.Context) error {
-		_, err := client.Delete(ctx, "/registry/minions/"+gone)
-		return err
-	})
+	c, all := startReleasedJoiners(t, withSeats)
+	gone := c.nodes[2].name
+	c.registerNodes()
+	c.deleteNode(gone)
 	for _, j := range slices.Backward(all) { // first the member that would be removed if it stayed down
 		j.Program = harness.KeelsonBinary(t)
 		j.launch()

@@ -28,3 +28,20 @@ func TestReleasedSettings(t *testing.T) {
 		t.Errorf("the format has changed: %v\n%s", err, again)
 	}
 }
+
+// TestReleasedInherited reads the settings that a node of release 0a3d92f3 has taken over from its cluster.
+func TestReleasedInherited(t *testing.T) {
+	if !Inherits("testdata/0a3d92f3") {
+		t.Error("the mark is not recognized")
+	}
+	settings, err := Read("testdata/0a3d92f3")
+	testaid.Must(t, err)
+	for config, want := range map[string]map[string]string{
+		"history-retention: 24h": {"history-retention": "72h", "snapshot-schedule": "@daily"},
+		"history-retention: 1h":  {"snapshot-schedule": "@daily"}, // the operator has changed it since
+	} {
+		if got, err := settings.Inherited("testdata/0a3d92f3.inherited", []byte(config)); err != nil || !maps.Equal(got, want) {
+			t.Errorf("with %s: %v, %v; want %v", config, got, err, want)
+		}
+	}
+}

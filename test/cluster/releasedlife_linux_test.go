@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+	"github.com/keelson-io/keelson/test/harness"
+	"github.com/keelson-io/keelson/test/internal/faults"
+)
+
+// withStandbys is the first release with standbys, returning nodes, receipts, and lease deadlines that outlast a lessor.
+const withStandbys = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c" // not in the gate
+
+func (c *cluster) awaitVoters(voters, members int) {
+	c.t.Helper()
+	faults.Retry(c.t, fmt.Sprint(voters, " of ", members, " members vote"), func(ctx context.Context) error {
+		list, err := c.nodes[0].client.MemberList(ctx)
+		if err != nil {
+			return err
+		}
+		voting := 0
+		for _, m := range list.Members {
+			if !m.IsLearner {
+				voting++
+			}
+		}
+		if voting != voters || len(list.Members) != members {
+			return fmt.Errorf("%d of %d do", voting, len(list.Members))
+		}
+		return nil
+	})
+}
+
+// upgradeAll kills all nodes before it starts the checkout, which therefore has only their files.
+func upgradeAll(t *testing.T, all []*joiner) {
+	for _, j := range all {
+		j.Kill()
+	}
+	for _, j := range all {
+		j.Program = harness.KeelsonBinary(t)
+		j.launch()
+	}
+	for _, j := range all {
+		j.says(saysReady)
+	}
+}
+
+// TestReleasedStandbys opens Raft logs in which this release has taken two votes away, and left the receipts of forwarded writes.
+func TestReleasedStandbys(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c, all := startReleasedJoiners(t, withStandbys)
+	c.registerNodes()
+	c.deleteNode(all[1].name)
+	c.deleteNode(all[2].name)
+	c.awaitVoters(1, 3)
+	forwarded := putValue(t, all[2].client, "/forwarded", "kept")
+
+	upgradeAll(t, all)
+	c.awaitVoters(1, 3)
+	for _, j := range all {
+		got, err := faults.Get(t, j.client, "/forwarded", clientv3.WithMinModRev(forwarded))
+		if err != nil || len(got.Kvs) != 1 {
+			t.Errorf("%s has %v, %v", j.name, got, err)
+		}
+	}
+	c.registerNodes()
+	c.awaitVoters(3, 3)
+}
+
+// TestReleasedReturn: this release removes a member for its deleted Node. By that record, the checkout lets it join again.
+func TestReleasedReturn(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c, all := startReleasedJoiners(t, withStandbys)
+	c.registerNodes()
+	removed := all[2]
+	removed.Kill()
+	c.deleteNode(removed.name)
+	c.awaitVoters(2, 2)
+
+	upgradeAll(t, all[:2])
+	removed.Program = harness.KeelsonBinary(t)
+	removed.launch()
+	removed.says("it joins again")
+	removed.says(saysReady)
+	c.registerNodes()
+	c.awaitVoters(3, 3)
+}
+
+// TestReleasedDeadlines: the checkout continues the deadlines that this release has stored in a shared database.
+func TestReleasedDeadlines(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for _, name := range []string{"PostgreSQL", "MariaDB"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			released, url := harness.ReleasedBinary(t, withStandbys), datastores[name](t)
+			s := harness.StartProgram(t, harness.Keelson, released, "--name=a", "--datastore", url)
+			other := harness.StartProgram(t, harness.Keelson, released, "--name=b", "--datastore", url) // a single instance stores none
+			client := faults.NewClient(t, s.Endpoint)
+			abandoned, renewed := faults.NewLongLease(t, client), faults.NewLongLease(t, client)
+			time.Sleep(55 * time.Second) // more than a takeover may add
+			renewed.Renew(client)
+			other.Kill()
+			s.Kill()
+			killed := time.Now()
+
+			terms := func() int { return bytes.Count(s.Log(), []byte(`"this instance expires leases"`)) }
+			before := terms()
+			s.Program = harness.KeelsonBinary(t)
+			s.Restart()
+			harness.Eventually(t, "the checkout becomes the lessor", func() bool { return terms() > before })
+			abandoned.NotRenewedSince(killed, client, "the upgrade")
+			renewed.Deadline(client, "the upgrade")
+		})
+	}
+}
