@@ -2,6 +2,7 @@
 package api
 
 import (
+	"cmp"
 	"go/token"
 	"go/types"
 	"os"
@@ -17,6 +18,9 @@ import (
 
 // released is the commit or tag whose API is promised.
 const released = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
+
+// renamed has the new names of the internal packages that appear in that API, and were renamed since.
+var renamed = map[string]string{"fitness": "slowleader"}
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
@@ -130,9 +134,10 @@ func renameInternal(old, now []*types.Package) {
 	}
 	for _, pkg := range slices.Concat(old, now) {
 		for _, imported := range pkg.Imports() {
+			home := cmp.Or(renamed[imported.Name()], imported.Name())
 			for _, name := range imported.Scope().Names() {
 				if o, ok := imported.Scope().Lookup(name).(*types.TypeName); ok && !o.IsAlias() {
-					rename(o, types.NewPackage(imported.Name(), imported.Name()), name)
+					rename(o, types.NewPackage(home, home), name)
 				}
 			}
 		}
