@@ -16,7 +16,7 @@ func TestOneWayToTheMachine(t *testing.T) {
 	exempt := regexp.MustCompile(`test/|/testaid/|/demo/|_test.go|base/system/` +
 		`|pkg/cmd/cmd.go` + // Execute takes the signals
 		`|pkg/drivers/postgres/` + // databases are always reached from the real machine
-		`|pkg/drivers/sqlite/lock.go` + // it names the real process that holds a file lock
+		`|pkg/drivers/sqlite/lock.go|storage/repair/install.go` + // they name the real process that holds a file
 		`|pkg/listen/selfsigned.go`) // the signature is released
 	for pkg := range pictured(t) {
 		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid

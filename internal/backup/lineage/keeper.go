@@ -24,7 +24,7 @@ type Keeper struct {
 	snapshots objstore.Store
 	describe  func(data string) (_ Store, written bool)
 	locations map[objstore.Store]*location
-	survey    sync.Once
+	survey    iolock.Once
 
 	mu        sync.Mutex          // is not held during a request to a location
 	current   Record              // mu

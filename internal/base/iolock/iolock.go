@@ -1,4 +1,4 @@
-// Package iolock has a mutex that may be held across network calls and timers.
+// Package iolock has locks that may be held across network calls and timers.
 //
 // A goroutine that waits for a sync.Mutex keeps the clock of testing/synctest from advancing, so the holder's call
 // would never time out in the simulation.
@@ -36,5 +36,21 @@ func (m *Mutex) Unlock() {
 	case <-m.slot():
 	default:
 		panic("iolock: unlock of an unlocked Mutex")
+	}
+}
+
+// Once is used like sync.Once.
+type Once struct {
+	mu   Mutex
+	done bool // mu
+}
+
+// Do calls fn if no earlier call has, and returns when fn has.
+func (o *Once) Do(fn func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.done {
+		o.done = true
+		fn()
 	}
 }

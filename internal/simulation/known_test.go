@@ -1,0 +1,47 @@
+package simulation
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
+
+// knownFailure is a fault that is not fixed yet. It ends a plan without failing the test.
+type knownFailure struct {
+	name  string
+	rule  rule
+	signs string // a regular expression for the transcript, narrow enough to hide no other fault
+	plan  string // found by a seed
+}
+
+var knownFailures = []knownFailure{
+	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "13 replace:718545 retired-boots:840962"},
+	{"a replaced machine rejoins", ruleGone, `its Node was deleted: true`, "18 replace:989885 retired-boots:770520"},
+	{"an offline bucket stops the local backup", ruleShipping, `continuous backup on a disk.*the bucket is away`, "9 blackout:6747 +bucket-away:486247"},
+}
+
+func findKnown(r *result) *knownFailure {
+	for i, k := range knownFailures {
+		if k.rule == r.Rule && regexp.MustCompile("(?s)"+k.signs).MatchString(r.transcript) {
+			return &knownFailures[i]
+		}
+	}
+	return nil
+}
+
+// TestKnownFailures fails for an entry that has been fixed, so that its return would be noticed.
+func TestKnownFailures(t *testing.T) {
+	tier.Gate(t)
+	const tries = 8 // a repeat can take another course
+	for i, k := range knownFailures {
+		t.Run(k.name, func(t *testing.T) {
+			for range tries {
+				if findKnown(run(t, parsePlan(k.plan))) == &knownFailures[i] {
+					return
+				}
+			}
+			t.Errorf("%q does not fail in this way any more: remove it from the list", k.plan)
+		})
+	}
+}

@@ -1,0 +1,110 @@
+package simulation
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+const lockPrefix = "/locks/"
+
+// lock is a key with a lease, and what its holder believes.
+type lock struct {
+	key   []byte
+	ttl   time.Duration
+	lease int64
+	until time.Time // the TTL after the last acknowledged renewal was sent
+}
+
+func (l *lock) isHeld() bool { return time.Now().Before(l.until) }
+
+func (c *clients) startLocks() {
+	for i, ttl := range []time.Duration{15, 40, 60, 90, 90, 150} {
+		l := &lock{key: fmt.Append(nil, lockPrefix, i), ttl: ttl * time.Second}
+		c.locks = append(c.locks, l)
+		c.w.background(func() { c.hold(l) })
+	}
+	c.w.background(c.contend)
+}
+
+// hold keeps a lock. It may renew the lease just before it expires, which shows a deadline that is too early.
+func (c *clients) hold(l *lock) {
+	for {
+		pause := 2 * time.Second
+		if m := c.anyMachine(); l.isHeld() && c.renew(m, l) || !l.isHeld() && c.acquire(m, l) {
+			pause = l.ttl/4 + c.jitter(l.ttl/3)
+		}
+		c.w.sleep(pause)
+	}
+}
+
+func (c *clients) acquire(m *machine, l *lock) bool {
+	began := time.Now()
+	lease := grant(m, l.ttl)
+	if lease == 0 || !take(m, l.key, lease) {
+		return false
+	}
+	l.lease, l.until = lease, began.Add(l.ttl)
+	return true
+}
+
+// grant returns 0 if it fails.
+func grant(m *machine, ttl time.Duration) int64 {
+	return call(m, func(ctx context.Context, l *localClient) (*pb.LeaseGrantResponse, error) {
+		return pb.NewLeaseClient(l.ClientConn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(ttl.Seconds())})
+	}).GetID()
+}
+
+func take(m *machine, key []byte, lease int64) bool {
+	return call(m, func(ctx context.Context, l *localClient) (*pb.TxnResponse, error) {
+		return l.Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{isAbsent(key)}, Success: putOp(&pb.PutRequest{Key: key, Lease: lease})})
+	}).GetSucceeded()
+}
+
+func (c *clients) renew(m *machine, l *lock) bool {
+	began := time.Now()
+	got := keepAlive(m, l.lease)
+	switch {
+	case got == nil || !l.isHeld():
+		return false
+	case got.TTL <= 0:
+		c.w.suspect(ruleLease, "%s says that the lease of %s has expired, %v early", m, l.key, time.Until(l.until).Round(time.Second))
+		l.until = time.Time{}
+		return false
+	}
+	l.until = began.Add(l.ttl)
+	return true
+}
+
+func keepAlive(m *machine, lease int64) *pb.LeaseKeepAliveResponse {
+	return call(m, func(ctx context.Context, l *localClient) (*pb.LeaseKeepAliveResponse, error) {
+		stream, err := pb.NewLeaseClient(l.ClientConn).LeaseKeepAlive(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: lease}); err != nil {
+			return nil, err
+		}
+		return stream.Recv()
+	})
+}
+
+// contend is a second client, which takes any lock that is free although its holder counts on it.
+func (c *clients) contend() {
+	for ; ; c.w.sleep(5 * time.Second) {
+		m := c.anyMachine()
+		taken, _ := list(m, lockPrefix)
+		for _, l := range c.locks {
+			holder := l.lease
+			if taken == nil || taken[string(l.key)] || !l.isHeld() {
+				continue
+			}
+			if own := grant(m, 5*time.Second); own != 0 && take(m, l.key, own) && l.lease == holder && l.isHeld() {
+				c.w.suspect(ruleLease, "a second client has got %s, which its holder has for another %v", l.key, time.Until(l.until).Round(time.Second))
+				l.until = time.Time{}
+			}
+		}
+	}
+}
