@@ -45,7 +45,7 @@ var incidents = []incident{
 
 	{"lost-disk", 3, (*actor).lostDisk, hasBackup, machines},
 	{"lost-disks", 3, (*actor).lostDisks, hasBackup, wholeSite},
-	{"lost-machines", 2, (*actor).lostMachines, canMove, wholeSite},
+	{"lost-machines", 4, (*actor).lostMachines, canMove, wholeSite},
 	{"mistaken-recovery", 2, (*actor).mistakenRecovery, showsLife, calm},
 	{"restore", 2, (*actor).restoreEarlier, nil, calm},
 	{"clone", 2, (*actor).clone, nil, calm},
@@ -60,6 +60,10 @@ var incidents = []incident{
 	{"retired-boots", 14, (*actor).retiredBoots, hasRetired, machines},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
 }
+
+// transient are the incidents after which all must be well without the operator, who only registers deleted Nodes again.
+var transient = []string{"kill", "restart", "reboot", "blackout", "months-off", "partition", "move-leader", "bucket-away", "tolerated-loss",
+	"mistaken-recovery", "clone", "deleted-node"}
 
 func isCluster(w *world) bool  { return w.site.nodes > 1 }
 func usesBucket(w *world) bool { return w.site.hasRemoteBackup() || w.site.witness }
@@ -92,13 +96,24 @@ func (a *actor) takeAll(all []*machine) []*machine {
 	return shuffled(a.random, all)
 }
 
-// take waits for a wanted machine that no other incident uses.
+// take waits for a wanted machine that no other incident uses. It prefers the leader, whose faults matter most.
 func (a *actor) take() *machine {
 	for ; ; a.sleep(time.Second) {
+		leader := slices.IndexFunc(a.machines, func(m *machine) bool { return m.role == wanted && m.leads() })
+		if a.maybe() && leader >= 0 && a.machines[leader].role == wanted && !a.machines[leader].busy {
+			return a.takeAll(a.machines[leader : leader+1])[0]
+		}
 		if free := slices.DeleteFunc(a.with(wanted), isBusy); len(free) > 0 {
 			return a.takeAll([]*machine{oneOf(a.random, free...)})[0]
 		}
 	}
+}
+
+func (m *machine) leads() bool {
+	got := call(m, func(ctx context.Context, l *localClient) (*pb.StatusResponse, error) {
+		return pb.NewMaintenanceClient(l.ClientConn).Status(ctx, &pb.StatusRequest{})
+	})
+	return got != nil && got.Leader == got.Header.MemberId
 }
 
 func isBusy(m *machine) bool { return m.busy }
@@ -142,7 +157,11 @@ func (a *actor) kill() {
 
 func (a *actor) restart() {
 	if m := a.take(); m.enabled {
-		m.restart()
+		a.note("%s$ systemctl stop keelson", m)
+		m.stop()
+		a.pause(30 * time.Second)
+		a.note("%s$ systemctl start keelson", m)
+		m.start()
 	}
 }
 
@@ -248,16 +267,17 @@ func (a *actor) loseDisks(all ...*machine) {
 func (a *actor) lostDisk()  { a.loseDisks(a.take()) }
 func (a *actor) lostDisks() { a.loseDisks(a.with(wanted)...) }
 
-// lostMachines loses a majority or all. The new machines get the /etc/keelson that the operator has saved.
+// lostMachines loses a majority or all, and perhaps the others' data disks. New machines get the /etc/keelson of the old ones.
 func (a *actor) lostMachines() {
 	all := shuffled(a.random, a.with(wanted))
-	lost := all[:oneOf(a.random, len(all)/2+1, len(all))]
+	lost := all[:oneOf(a.random, (len(all)+1)/2, len(all)/2+1, len(all))]
 	a.destroyed += len(lost)
 	a.powerOff(lost...)
+	if rest := all[len(lost):]; len(rest) > 0 && a.maybe() {
+		a.loseDisks(rest...)
+	}
 	for _, old := range lost {
 		old.role = dead
-		old.wipe("/var/lib/keelson")
-		old.enabled = false
 		m := a.provision()
 		a.configure(m, true)
 		m.copySettings(old)
@@ -378,7 +398,7 @@ func (a *actor) shrink() {
 			return
 		}
 		a.site.nodes--
-		a.declareGone(m)
+		a.declareGone(m, "while it ran")
 		a.pause(10 * time.Second)
 		a.powerOff(m)
 	}
@@ -395,10 +415,11 @@ func (a *actor) replace() {
 	if a.maybe() && a.clients.deleteNode(old) {
 		a.sleep(15 * time.Second)
 	}
-	if member := a.serving(); member == nil || a.maybe() {
+	how := oneOf(a.random, "by name", "by URL", "with --replace")
+	if member := a.serving(); member == nil || how == "with --replace" {
 		m.replaces = []*machine{old}
-	} else if _, ok := member.run("member", "remove", oneOf(a.random, old.name, old.peerURL())); ok {
-		a.declareGone(old)
+	} else if _, ok := member.run("member", "remove", map[string]string{"by name": old.name, "by URL": old.peerURL()}[how]); ok {
+		a.declareGone(old, how)
 	}
 	m.joinAny()
 }

@@ -17,7 +17,7 @@ type knownFailure struct {
 
 var knownFailures = []knownFailure{
 	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "13 replace:718545 retired-boots:840962"},
-	{"a replaced machine rejoins", ruleGone, `its Node was deleted: true`, "18 replace:989885 retired-boots:770520"},
+	{"a replaced machine rejoins", ruleGone, `named (by URL|with --replace); its Node was deleted: true`, "18 replace:989885 retired-boots:770520"},
 	{"an offline bucket stops the local backup", ruleShipping, `continuous backup on a disk.*the bucket is away`, "9 blackout:6747 +bucket-away:486247"},
 }
 

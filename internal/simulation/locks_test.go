@@ -21,7 +21,7 @@ type lock struct {
 func (l *lock) isHeld() bool { return time.Now().Before(l.until) }
 
 func (c *clients) startLocks() {
-	for i, ttl := range []time.Duration{15, 40, 60, 90, 90, 150} {
+	for i, ttl := range []time.Duration{15, 40, 60, 60, 90, 90, 120, 150} {
 		l := &lock{key: fmt.Append(nil, lockPrefix, i), ttl: ttl * time.Second}
 		c.locks = append(c.locks, l)
 		c.w.background(func() { c.hold(l) })
@@ -89,6 +89,20 @@ func keepAlive(m *machine, lease int64) *pb.LeaseKeepAliveResponse {
 		}
 		return stream.Recv()
 	})
+}
+
+// checkDeadlines finds a lease that would expire early, although its holder may yet renew it in time.
+func (c *clients) checkDeadlines(m *machine) {
+	for _, l := range c.locks {
+		held := *l
+		got := call(m, func(ctx context.Context, local *localClient) (*pb.LeaseTimeToLiveResponse, error) {
+			return pb.NewLeaseClient(local.ClientConn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: held.lease})
+		})
+		const rounding = 2 * time.Second
+		if left := time.Until(held.until); got != nil && left > time.Duration(max(got.TTL, 0))*time.Second+rounding {
+			c.w.suspect(ruleLease, "the lease of %s has %d s left, and its holder counts on %v", l.key, got.TTL, left.Round(time.Second))
+		}
+	}
 }
 
 // contend is a second client, which takes any lock that is free although its holder counts on it.

@@ -48,6 +48,7 @@ type machine struct {
 	joinArgs []string   // of a keelson join that has not succeeded yet
 	replaces []*machine // which that command declares gone
 	lostNode bool       // its Node has been deleted
+	declared string     // how the operator has named it as gone
 	secret   string     // of a machine that was declared gone: a value that was written afterwards
 }
 

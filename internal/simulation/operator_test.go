@@ -92,7 +92,7 @@ func (m *machine) join() bool {
 	if ok {
 		m.joinArgs = nil
 		for _, old := range m.replaces {
-			m.w.declareGone(old)
+			m.w.declareGone(old, "with --replace")
 		}
 		m.replaces = nil
 		return true
@@ -194,6 +194,9 @@ func (w *world) settle() {
 		}
 		w.checkGone()
 		if time.Since(acted) > patience && w.remedy(findings, time.Since(began)) {
+			if !w.needsOperator && !slices.ContainsFunc(findings, func(f finding) bool { return f.Code == string(health.CodeNoVote) }) {
+				w.fail(ruleHeals, "the operator had to act on:\n%s", describe(findings))
+			}
 			acted = time.Now().Add(-patience / 2)
 		}
 	}
@@ -344,7 +347,7 @@ func (w *world) followDown(f finding) bool {
 	}
 	_, ok := f.on.run("member", "remove", advised[1])
 	if ok && node != nil {
-		w.declareGone(node)
+		w.declareGone(node, "as advised")
 	}
 	return ok
 }

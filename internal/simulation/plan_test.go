@@ -124,10 +124,12 @@ func (w *world) fits(in incident) bool { return in.fits == nil || in.fits(w) }
 
 func (w *world) choose(s step) (_ incident, fits bool) {
 	var choices []incident
+	// Each plan favors a few incidents, so that they meet each other often. This is known as swarm testing.
+	favor := rand.New(rand.NewPCG(w.played.seed, 3))
 	for _, in := range incidents {
 		isNamed := s.name == in.name || s.name == anyIncident && (!s.overlaps || in.scope != calm)
-		if isNamed && w.fits(in) {
-			choices = append(choices, slices.Repeat([]incident{in}, in.weight)...)
+		if weight := in.weight * oneOf(favor, 1, 1, 1, 1, 1, 15); isNamed && w.fits(in) {
+			choices = append(choices, slices.Repeat([]incident{in}, weight)...)
 		}
 	}
 	if len(choices) == 0 {
@@ -155,6 +157,7 @@ func (a *actor) begin(in incident, overlaps bool) bool {
 }
 
 func (a *actor) play(in incident) {
+	a.needsOperator = a.needsOperator || !slices.Contains(transient, in.name)
 	in.play(a)
 	for _, m := range a.taken {
 		m.busy = false

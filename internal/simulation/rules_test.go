@@ -32,6 +32,7 @@ const (
 	ruleLease      rule = "no lease expires early"
 	ruleRenewal    rule = "a healthy cluster renews leases"
 	ruleAdvice     rule = "following the advice ends in All is well"
+	ruleHeals      rule = "a fault that destroys nothing needs no operator"
 	ruleFiles      rule = "package layout knows each file of a data directory"
 	ruleCrash      rule = "no process panics or hangs"
 )
@@ -50,6 +51,7 @@ func (w *world) checkRules(r *health.Report) {
 	w.checkTolerance(r)
 	w.checkWrites(via)
 	w.checkRenewals()
+	w.clients.checkDeadlines(via)
 	w.checkBackups(via)
 	w.checkGone()
 	w.checkFiles()
@@ -71,7 +73,7 @@ func (w *world) checkTolerance(r *health.Report) {
 	}
 	var voters, strangers []string
 	for _, n := range r.Nodes {
-		isWanted := slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return slices.Contains(n.PeerURLs, m.peerURL()) })
+		isWanted := slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return m.name == n.Name })
 		if n.Votes() {
 			voters = append(voters, n.Name)
 		}
@@ -215,8 +217,8 @@ func (w *world) checkBackups(via *machine) {
 }
 
 // declareGone follows a command with which the operator has told keelson that m will not come back.
-func (w *world) declareGone(m *machine) {
-	m.role = gone
+func (w *world) declareGone(m *machine, how string) {
+	m.role, m.declared = gone, how
 	w.background(func() {
 		secret := rand.Text()
 		w.sleep(5 * time.Second) // a running machine learns of its removal through the log
@@ -233,7 +235,8 @@ func (w *world) checkGone() {
 			continue
 		}
 		if file := takeImage(m.dataDir()).find(m.secret); file != "" {
-			w.fail(ruleGone, "%s has a Secret from after its removal, in %s (its Node was deleted: %t)", m, file, m.lostNode)
+			w.fail(ruleGone, "%s has a Secret from after its removal, in %s. It was named %s; its Node was deleted: %t",
+				m, file, m.declared, m.lostNode)
 		}
 	}
 }

@@ -76,16 +76,19 @@ func (w *world) configure(m *machine, all bool) {
 	}
 }
 
-// install sets the site up as the manual says.
+// install sets the site up as the manual says. Without a template, a cluster grows from its first server.
 func (w *world) install() {
 	for i := range w.site.nodes {
 		m := w.newMachine(wanted)
-		w.configure(m, true)
-		m.enabled = i == 0 && w.site.nodes == 1
+		w.configure(m, i == 0 || w.site.templated)
+		m.enabled = i == 0 && (w.site.nodes == 1 || !w.site.templated)
 		m.boot()
+		if m.enabled {
+			w.within(time.Minute, func() bool { return w.clients.put(m, "") })
+		}
 	}
 	if w.site.nodes > 1 {
-		w.found(w.with(wanted))
+		w.found(shuffled(w.clients.random, w.with(wanted)))
 	}
 	w.settle()
 }

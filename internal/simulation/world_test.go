@@ -40,13 +40,14 @@ type world struct {
 
 // round is what has happened since the site was last healthy.
 type round struct {
-	tolerates  int    // how many machines may fail, according to keelson status
-	destroyed  int    // machines or disks
-	rewound    bool   // the operator has put older data in place, so even writes that were backed up can be missing
-	overlapped bool   // incidents have begun while others were in progress
-	told       string // how the operator has learned that writes may be lost
-	doubt      string // a fault, unless data was lost
-	doubtRule  rule
+	tolerates     int    // how many machines may fail, according to keelson status
+	destroyed     int    // machines or disks
+	rewound       bool   // the operator has put older data in place, so even writes that were backed up can be missing
+	needsOperator bool   // an incident may not heal by itself
+	overlapped    bool   // incidents have begun while others were in progress
+	told          string // how the operator has learned that writes may be lost
+	doubt         string // a fault, unless data was lost
+	doubtRule     rule
 }
 
 func newWorld(dir, packaged string, s site) *world {
