@@ -21,7 +21,7 @@ CLUSTER_RELEASES = $(sort $(shell sed -n -E $(if $(filter gate,$(KEELSON_TIER)),
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controlplanes failovers galera gray helm image k0s kine managed minio node packages patroni servers upstream
+JOBS := argocd browser controlplanes failovers galera gray helm image k0s kine managed minio node packages patroni servers simulation upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -118,6 +118,9 @@ k0s:
 
 galera:
 	$(GOTEST) -parallel 2 -timeout 3h $(call marked,$@) ./postgres
+
+simulation:
+	cd .. && $(GOTEST) -timeout 3h $(call marked,$@) ./internal/simulation
 
 gray:
 	cd ../bench && $(GOTEST) -timeout 60m $(call marked,$@) ./kube

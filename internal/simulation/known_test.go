@@ -33,6 +33,9 @@ func findKnown(r *result) *knownFailure {
 // TestKnownFailures fails for an entry that has been fixed, so that its return would be noticed.
 func TestKnownFailures(t *testing.T) {
 	tier.Gate(t)
+	if tier.Racing() {
+		t.Skip("needs a run without the race detector, under which a plan takes minutes")
+	}
 	const tries = 8 // a repeat can take another course
 	for i, k := range knownFailures {
 		t.Run(k.name, func(t *testing.T) {

@@ -4,7 +4,9 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -243,7 +245,14 @@ func (w *world) checkGone() {
 
 func (w *world) checkFiles() {
 	for _, m := range w.machines {
-		if unknown := must(layout.Unknown(m.dataDir())); len(unknown) > 0 {
+		unknown := must(layout.Unknown(m.dataDir()))
+		ofRaft, _ := fs.Glob(os.DirFS(m.dataDir()), layout.Raft+"/*") // the pattern is valid
+		for _, name := range ofRaft {
+			if _, known := layout.Find(strings.TrimSuffix(name, ".tmp")); !known {
+				unknown = append(unknown, name)
+			}
+		}
+		if len(unknown) > 0 {
 			w.fail(ruleFiles, "%s has %v", m, unknown)
 		}
 	}

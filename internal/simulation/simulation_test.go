@@ -43,18 +43,18 @@ func TestSimulation(t *testing.T) {
 		return
 	}
 	switch {
-	case tier.Runs("full"):
-		explore(t, uint64(time.Now().Unix()), 200)
-	case tier.Runs("gate"):
-		explore(t, 1, 100)
+	case !tier.Runs("gate") || tier.Racing():
+		explore(t, 1, 20)
+	case !tier.Runs("full"):
+		explore(t, 1, 150)
 	default:
-		explore(t, 1, 12)
+		explore(t, uint64(time.Now().Unix()), 300)
 	}
 }
 
 func TestSimulationForAnHour(t *testing.T) {
 	tier.Scheduled(t, "simulation")
-	explore(t, uint64(time.Now().Unix()), 4000)
+	explore(t, uint64(time.Now().Unix()), 6000)
 }
 
 func variable(name string, otherwise uint64) uint64 {

@@ -22,7 +22,7 @@ const variable = "KEELSON_TIER"
 // jobs need a virtual machine, further servers or hours.
 var jobs = []string{
 	"argocd", "browser", "controlplanes", "failovers", "galera", "gray", "helm", "image", "k0s", "kine", "kubernetes", "managed",
-	"minio", "node", "noise", "packages", "patroni", "servers", "soak", "upstream",
+	"minio", "node", "noise", "packages", "patroni", "servers", "simulation", "soak", "upstream",
 }
 
 // Gate marks a test that takes seconds or starts a database server.
@@ -56,6 +56,9 @@ func Runs(tier string) bool { return includes(selected(), tier) }
 // Exhaustive reports whether tests try all their cases, or only a sample. The race detector
 // gets the sample, because it makes such tests many times slower.
 func Exhaustive() bool { return Runs("full") && !race }
+
+// Racing reports whether the race detector is on.
+func Racing() bool { return race }
 
 // Cases returns all in an exhaustive run, and otherwise sample.
 func Cases(all, sample int) int {
