@@ -401,6 +401,9 @@ func (w *world) recover() bool {
 	}
 	for _, m := range candidates {
 		out, ok := m.run("join", "--recover", "--yes")
+		if strings.Contains(out, "first stop keelson on all its nodes") && w.stopOthers() {
+			return true
+		}
 		if strings.Contains(out, "run keelson restore, and then this command") {
 			m.run("restore", "--yes")
 			_, ok = m.run("join", "--recover", "--yes")
