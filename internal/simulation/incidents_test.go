@@ -370,7 +370,7 @@ func (a *actor) newAddress() {
 
 func (a *actor) grow() {
 	before := a.site.nodes
-	a.site.nodes = map[int]int{1: oneOf(a.random, 2, 3, 3), 2: 3, 3: 5}[before]
+	a.site.nodes = map[int]int{1: oneOf(a.random, 2, 3, 3), 2: 3, 3: 5, 4: 5}[before]
 	if a.site.nodes == 2 && a.maybe() {
 		a.site.witness = true
 		a.configure(a.with(wanted)[0], true)

@@ -401,9 +401,6 @@ func (w *world) recover() bool {
 	}
 	for _, m := range candidates {
 		out, ok := m.run("join", "--recover", "--yes")
-		if strings.Contains(out, "first stop keelson on all its nodes") && w.stopOthers() {
-			return true
-		}
 		if strings.Contains(out, "run keelson restore, and then this command") {
 			m.run("restore", "--yes")
 			_, ok = m.run("join", "--recover", "--yes")
@@ -419,5 +416,5 @@ func (w *world) recover() bool {
 			return true
 		}
 	}
-	return false
+	return w.stopOthers() // the refusals name old machines that have been switched on
 }
