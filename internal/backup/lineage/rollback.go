@@ -87,7 +87,11 @@ func (c Catalog) ServedInstead(r Record, series string) bool {
 // Reached returns the highest revision that a series is known to have had.
 func (c Catalog) Reached(series string) int64 {
 	newest, _ := inventory.Inventory{Snapshots: c.snapshots[series]}.Newest()
-	return max(c.Of(series).Revision, newest.Revision)
+	reached := newest.Revision
+	for _, earlier := range c.Ancestry(series) { // a cluster continues the revisions of the data on which it was founded
+		reached = max(reached, c.Of(earlier).Revision)
+	}
+	return reached
 }
 
 // withNotice returns r with a notice of a later state, and whether that is news. The notice replaces those whose

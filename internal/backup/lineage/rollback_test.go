@@ -132,3 +132,15 @@ func TestWithNotice(t *testing.T) {
 		}
 	}
 }
+
+// A cluster that is founded on restored data has the revisions of that restore, long before its first snapshot.
+func TestReachedByRestoredCluster(t *testing.T) {
+	const raised = 1e9
+	c := Catalog{Records: Records{
+		{Series: "restored", Began: Restored, Parent: "original", Revision: raised},
+		{Series: "cluster", Began: Clustered, Parent: "restored"},
+	}}
+	if got := c.Reached("cluster"); got != raised {
+		t.Errorf("it has reached %d", got)
+	}
+}
