@@ -36,13 +36,15 @@ type bucket struct {
 	api     http.Handler
 	refuses int // while positive, it answers with 503
 
+	foreign map[string]bool // the names of objects that stray machines have written
+
 	keeps   int        // how many snapshots must stay
 	shipper *machine   // of the newest part of the continuous backup
 	claims  []*machine // that have claimed the continuous backup since the shipper last changed
 }
 
 func newBucket(w *world) *bucket {
-	b := &bucket{w: w, adapter: newAdapter(), objects: s3mem.New(), keeps: w.retention}
+	b := &bucket{w: w, adapter: newAdapter(), objects: s3mem.New(), keeps: w.retention, foreign: map[string]bool{}}
 	check(b.objects.CreateBucket(bucketName))
 	b.api = gofakes3.New(b.objects, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
 	w.net.plug(b.adapter, netip.MustParseAddr(bucketIP))
@@ -95,6 +97,8 @@ func (b *bucket) serve(answer *httptest.ResponseRecorder, r *http.Request) {
 		b.claims = append(b.claims, m)
 	case partName.MatchString(r.URL.Path):
 		b.shipped(m, path.Base(r.URL.Path))
+	case m.role == stray:
+		b.foreign[path.Base(r.URL.Path)] = true
 	}
 }
 

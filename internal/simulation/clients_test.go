@@ -212,12 +212,14 @@ func (c *clients) compact() {
 
 // watch is an informer: it lists once, resumes its watch on any machine, and lists again only if it is told to.
 func (c *clients) watch() {
-	for revision := int64(0); ; c.w.sleep(time.Second) {
-		c.relist = func() { revision = 0 }
+	var revision int64
+	forget := func() { revision = 0 }
+	for c.relist = forget; ; c.w.sleep(time.Second) {
 		if m := c.anyMachine(); revision == 0 {
 			c.cache, revision = list(m, dataPrefix)
 		} else {
 			revision = c.follow(m.local, revision)
+			c.relist = forget
 		}
 	}
 }

@@ -5,11 +5,13 @@
 //
 //	plan        a site and a list of incidents, from a seed         simulation_test.go
 //	incidents   faults and procedures, which may overlap            incidents_test.go
+//	            those with their own checks, by subject             {lineage,purge,alarms,snapshots,witness}_test.go
 //	operator    follows the printed advice until all is well        operator_test.go
 //	clients     write, watch, hold locks and register Nodes         clients_test.go
 //	rules       what must hold afterwards                           rules_test.go
 //
-// To add an incident, write a function in incidents_test.go, and give it a row in the table there.
+// To add an incident, write a function in incidents_test.go, and give it a row in the table there. To keep a case as a
+// regression test, add its plan to regressions_test.go.
 //
 // A failure prints the fewest incidents that still fail, with the operator's steps, and a command that plays them again.
 // Goroutines are not scheduled by the seed, so a repeat can take another course. These variables change a run:

@@ -59,11 +59,31 @@ var incidents = []incident{
 	{"deleted-node", 3, (*actor).deletedNode, isCluster, machines},
 	{"retired-boots", 14, (*actor).retiredBoots, hasRetired, machines},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
+
+	{"dead-disks", 2, (*actor).deadDisks, canStartEmpty, calm},
+	{"renamed-hosts", 2, (*actor).renamedHosts, isTidy, calm},
+	{"reinstalled-systems", 2, (*actor).reinstalledSystems, isTidy, calm},
+	{"moved-disks", 2, (*actor).movedDisks, isTidy, calm},
+	{"changed-path", 2, (*actor).changedPath, canStartEmpty, calm},
+	{"rollback", 3, (*actor).rollback, isTidy, calm},
+	{"missing-mount", 2, (*actor).missingMount, canStartEmpty, calm},
+	{"reset", 2, (*actor).reset, canStartEmpty, calm},
+	{"etcd-restore", 2, (*actor).etcdRestore, canStartEmpty, calm},
+	{"drill", 3, (*actor).drill, canShare, calm},
+	{"second-site", 3, (*actor).secondSite, canShare, calm},
+	{"quiet-spell", 1, (*actor).quietSpell, expiresSoon, calm},
+	{"purge", 2, (*actor).purgedSecret, isTidy, calm},
+	{"restore-purged", 2, (*actor).restorePurged, canStartEmpty, calm},
+	{"long-outage", 2, (*actor).longOutage, shipsToBucket, calm},
+	{"long-downtime", 1, (*actor).longDowntime, isCluster, calm},
+	{"stale-survivor", 1, (*actor).staleSurvivor, hasWitness, calm},
+	{"witness-away", 1, (*actor).witnessAway, hasWitness, calm},
+	{"new-witness", 1, (*actor).newWitness, hasWitness, calm},
 }
 
 // transient are the incidents after which all must be well without the operator, who only registers deleted Nodes again.
 var transient = []string{"kill", "restart", "reboot", "blackout", "months-off", "partition", "move-leader", "bucket-away", "tolerated-loss",
-	"mistaken-recovery", "clone", "deleted-node"}
+	"mistaken-recovery", "clone", "deleted-node", "drill", "quiet-spell", "purge", "long-outage", "long-downtime", "witness-away"}
 
 func isCluster(w *world) bool  { return w.site.nodes > 1 }
 func usesBucket(w *world) bool { return w.site.hasRemoteBackup() || w.site.witness }
@@ -320,6 +340,7 @@ func (a *actor) restoreEarlier() {
 func (a *actor) clone() {
 	original, m := oneOf(a.random, a.with(wanted)...), a.newMachine(stray)
 	a.note("%s is a clone of %s", m, original)
+	a.lineage.copied = true
 	synctest.Wait()
 	takeImage(original.root + "/var").writeTo(m.root + "/var")
 	m.copySettings(original)

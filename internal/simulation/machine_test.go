@@ -37,6 +37,9 @@ type machine struct {
 	ip      netip.Addr
 	adapter *adapter
 
+	suffix     string // of the host name, while that differs from the Node's
+	volatileID bool   // each boot makes a new machine ID
+
 	on, enabled bool
 	service     *process // nil while the unit is inactive
 	processes   []*process
@@ -50,6 +53,8 @@ type machine struct {
 	lostNode bool       // its Node has been deleted
 	declared string     // how the operator has named it as gone
 	secret   string     // of a machine that was declared gone: a value that was written afterwards
+	beaten   time.Time  // its last heartbeat
+	alarmed  time.Time  // since when its status has had a problem that only the operator can clear
 }
 
 type role int
@@ -88,6 +93,7 @@ func (w *world) newMachine(r role) *machine {
 	m.write("etc/keelson/token", w.token)
 	m.write("etc/keelson/keelson.yaml", strings.NewReplacer(" /var/", " "+m.root+"/var/", "unix:///", "unix://"+m.root+"/").Replace(w.packaged))
 	m.set("unix-socket-group", "") // the user and the group keelson do not exist
+	m.set("heartbeat-url", "http://"+monitorAddress+"/beat")
 	return m
 }
 
@@ -123,7 +129,10 @@ func (m *machine) boot() {
 		check(os.MkdirAll(m.root+dir, 0o700))
 	}
 	m.write("proc/sys/kernel/random/boot_id", rand.Text())
-	m.on = true
+	if m.volatileID {
+		m.write("etc/machine-id", rand.Text())
+	}
+	m.on, m.alarmed = true, time.Time{}
 	m.w.net.plug(m.adapter, m.ip)
 	m.local = m.w.clients.startLocal(m)
 	if m.enabled {
@@ -212,7 +221,7 @@ type process struct {
 
 // spawn runs main as a process, without the world's lock.
 func (m *machine) spawn(main func(*process)) *process {
-	p := &process{sockets: &sockets{net: m.w.net, adapter: m.adapter}, m: m, name: m.name, exited: make(chan struct{})}
+	p := &process{sockets: &sockets{net: m.w.net, adapter: m.adapter}, m: m, name: m.name + m.suffix, exited: make(chan struct{})}
 	p.pid.Store(m.w.pids.Add(1))
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	m.processes = append(m.processes, p)

@@ -43,7 +43,7 @@ func (m *machine) run(args ...string) (output string, ok bool) {
 }
 
 // lossCodes are the findings with which keelson status says that writes may be missing.
-var lossCodes = []health.Code{"restored", "restored-foreign", "interim-data", "newer-backup", "rollback", "backup-unconfirmed"}
+var lossCodes = append([]health.Code{health.CodeBackupUnconfirmed}, originCodes...)
 
 func (m *machine) status() *health.Report {
 	out, _ := m.quietly("status", "-o=json")
@@ -51,6 +51,10 @@ func (m *machine) status() *health.Report {
 	if json.Unmarshal([]byte(out), r) != nil {
 		r.Problems = []health.Problem{{Code: string(health.CodeEndpoint), Text: out}}
 	}
+	if m.role != wanted {
+		return r
+	}
+	m.w.checkAlarms(m, r)
 	for _, p := range r.Problems {
 		if slices.Contains(lossCodes, health.Code(p.Code)) {
 			m.w.told = p.Code
@@ -296,6 +300,10 @@ func (w *world) follow(f finding) bool {
 			return w.restore(m)
 		}
 		return w.followSetting(f)
+	case health.CodeWitnessRecord:
+		w.moveWitness()
+	case health.CodePurgeRevived:
+		return w.followRevived(f)
 	case health.CodeBackup, health.CodeProtection:
 		return w.followSetting(f)
 	default:
@@ -374,7 +382,7 @@ func (w *world) restore(first *machine, args ...string) bool {
 	for _, m := range w.with(wanted) {
 		m.stop()
 	}
-	_, ok := first.run(append([]string{"restore", "--yes"}, args...)...)
+	ok := first.restore(args...)
 	if ok {
 		w.told = "keelson restore"
 		for _, m := range others {
@@ -402,7 +410,7 @@ func (w *world) recover() bool {
 	for _, m := range candidates {
 		out, ok := m.run("join", "--recover", "--yes")
 		if strings.Contains(out, "run keelson restore, and then this command") {
-			m.run("restore", "--yes")
+			m.restore()
 			_, ok = m.run("join", "--recover", "--yes")
 		}
 		if ok {

@@ -36,6 +36,14 @@ const (
 	ruleAdvice     rule = "following the advice ends in All is well"
 	ruleHeals      rule = "a fault that destroys nothing needs no operator"
 	ruleFiles      rule = "package layout knows each file of a data directory"
+	ruleOwnData    rule = "a site gets its own data back without the operator"
+	ruleForeign    rule = "no foreign data is served without a word"
+	ruleRollback   rule = "old data gets a new revision"
+	ruleReported   rule = "keelson status reports a real problem"
+	ruleFalseAlarm rule = "a harmless round raises no alarm of loss"
+	ruleHeartbeat  rule = "a server sends its heartbeat if and only if all is well"
+	rulePileUp     rule = "snapshots expire"
+	rulePurged     rule = "no purged value is served"
 	ruleCrash      rule = "no process panics or hangs"
 )
 
@@ -57,6 +65,9 @@ func (w *world) checkRules(r *health.Report) {
 	w.checkBackups(via)
 	w.checkGone()
 	w.checkFiles()
+	w.checkPurged()
+	w.checkPileUp(false)
+	w.checkHeartbeats()
 	if w.doubt != "" && w.told == "" && !w.rewound {
 		w.fail(w.doubtRule, "%s", w.doubt)
 	}
@@ -75,7 +86,7 @@ func (w *world) checkTolerance(r *health.Report) {
 	}
 	var voters, strangers []string
 	for _, n := range r.Nodes {
-		isWanted := slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return m.name == n.Name })
+		isWanted := slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return m.name == strings.TrimSuffix(n.Name, m.suffix) })
 		if n.Votes() {
 			voters = append(voters, n.Name)
 		}

@@ -24,6 +24,7 @@ type site struct {
 	snapshots  place
 	continuous place
 	templated  bool // new machines get the backup settings in their files, and need not inherit them
+	anyOrigin  bool // an empty server also restores another machine's backup
 	delay      time.Duration
 }
 
@@ -36,14 +37,15 @@ func randomSite(random *rand.Rand) site {
 	}
 	s.templated = random.IntN(2) == 0
 	s.delay = oneOf(random, time.Millisecond/2, 10*time.Millisecond)
+	s.anyOrigin = random.IntN(3) == 0
 	return s
 }
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 func (s site) String() string {
-	return fmt.Sprintf("%d nodes, %v apart; witness: %t; snapshots %v; continuous backup %v; templated: %t",
-		s.nodes, 2*s.delay, s.witness, s.snapshots, s.continuous, s.templated)
+	return fmt.Sprintf("%d nodes, %v apart; witness: %t; snapshots %v; continuous backup %v; templated: %t; any origin: %t",
+		s.nodes, 2*s.delay, s.witness, s.snapshots, s.continuous, s.templated, s.anyOrigin)
 }
 
 // hasRemoteBackup reports whether the data can outlast all machines.
@@ -62,9 +64,12 @@ func (s site) continuousLocation(m *machine) string {
 
 // configure edits the package's file of a new machine. Unless it gets all settings, it inherits them when it joins.
 func (w *world) configure(m *machine, all bool) {
-	m.set("snapshot-schedule", `"@every 2m"`)
+	m.set("snapshot-schedule", fmt.Sprintf(`"@every %v"`, snapshotInterval))
+	if w.site.anyOrigin {
+		m.set("restore-origin", "any")
+	}
 	if w.site.witness {
-		m.set("witness", "s3://"+bucketName+"/witness")
+		m.set("witness", w.witnessLocation())
 	}
 	if !all && w.site.snapshots == inBucket { // the package's value would pass for a choice, because of the machine's root
 		m.set("snapshot-dir", "")

@@ -30,12 +30,15 @@ type world struct {
 	token     string
 	machines  []*machine
 	addresses int
+	witnesses int  // how often the witness has moved
 	retention int  // how many snapshots the operator wants to keep
 	restarted bool // a restore or a recovery has started the data again
 	played    plan // the incidents that have begun
 
 	round
 	backups backupFacts
+	lineage lineageFacts
+	purged  []leakedSecret
 }
 
 // round is what has happened since the site was last healthy.
@@ -54,6 +57,7 @@ func newWorld(dir, packaged string, s site) *world {
 	w := &world{began: time.Now(), dir: dir, net: newNetwork(s.delay), site: s, packaged: packaged, token: jointoken.New(), retention: 3}
 	w.mu.Lock()
 	w.bucket = newBucket(w)
+	w.startMonitor()
 	w.clients = newClients(w)
 	return w
 }

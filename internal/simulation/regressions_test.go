@@ -1,0 +1,48 @@
+package simulation
+
+import (
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid/tier"
+)
+
+// regressions are plans that the gate plays whatever the seeds choose. The first word selects the site, which the comment describes.
+var regressions = map[string]string{
+	// One server, with both backups in the bucket.
+	"identities":     "28 renamed-hosts:1 reinstalled-systems:1 moved-disks:1 changed-path:1 dead-disks:1",
+	"neighbors":      "28 drill:1 drill:8 drill:9 second-site:1 second-site:9",
+	"old data":       "28 rollback:1 rollback:201 missing-mount:1 long-outage:1",
+	"purges":         "28 purge:1 restore-purged:1 restore-purged:4 restore-purged:8 etcd-restore:1",
+	"resets":         "28 reset:1 reset:176 reset:936",
+	"only snapshots": "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
+
+	// Three nodes, with both backups in the bucket.
+	"lost disks":        "17 dead-disks:1 lost-disk:1",
+	"restored cluster":  "17 etcd-restore:1 restore:1",
+	"shrinking cluster": "17 long-downtime:1 shrink:1",
+	"reverted cluster":  "17 rollback:1",
+
+	// Two nodes and a witness.
+	"witness":           "1 stale-survivor:1 witness-away:1 new-witness:1 dead-disks:1 restore:1",
+	"returning volumes": "1 reset:568 missing-mount:883",
+	"lost pair":         "5 dead-disks:1", // with only local snapshots
+}
+
+func TestRegressions(t *testing.T) {
+	tier.Gate(t)
+	if tier.Racing() {
+		t.Skip("needs a run without the race detector, under which a plan takes minutes")
+	}
+	for name, text := range regressions {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := parsePlan(text)
+			switch r := run(t, p); {
+			case r.Rule != "":
+				t.Errorf("%s: %s\n%s", r.Rule, r.Text, r.transcript)
+			case len(r.played.steps) < len(p.steps):
+				t.Errorf("only %q fits the site\n%s", r.played, r.transcript)
+			}
+		})
+	}
+}
