@@ -61,7 +61,7 @@ var twins = map[jobs.Job]string{
 	jobs.Rejoin:           "pkg/cluster TestRetiredMachineReturns",                      // a retired machine is switched on
 	jobs.DeadSessions:     "internal/storage/sqllog TestLargeRequest",                   // a live server needs long
 	jobs.StartupRestore:   "internal/backup TestRestoreIfEmptyWaitsForDataVolume",       // the volume is not mounted yet
-	jobs.Lineage:          "internal/backup TestRestartAfterDrill",                      // a test restore has run elsewhere
+	jobs.Lineage:          "internal/simulation TestRegressions",                        // a test restore has run elsewhere
 	jobs.Backup:           "pkg/backup TestClockStepExpiresNothing",                     // the clock jumps
 	jobs.ContinuousBackup: "internal/backup TestDrillLeavesBackupAlone",                 // a test restore has the same settings
 	jobs.BackupKeeper:     "internal/backup/continuous TestClockFarAheadExpiresNothing", // the clock is wrong

@@ -11,13 +11,14 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
-// TestLineageModel plays random mishaps on three sites with one bucket. No server may serve older or
+// TestLineageModel plays random mishaps on three PostgreSQL sites with one bucket. No server may serve older or
 // foreign data without saying so, and a site that loses only its disk must get its own data back. A healthy site
 // must raise no alarm, and keep no more than its retention and the last snapshot of each ID of an earlier machine.
+// internal/simulation does the same for SQLite and Raft.
 func TestLineageModel(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	newSiteWithS3(t)
-	inEachWorld(t, []string{"sqlite", "cluster", "postgres"}, func(w *world) { w.play(tier.Cases(16, 4)) })
+	inEachWorld(t, []string{"postgres"}, func(w *world) { w.play(tier.Cases(16, 4)) })
 }
 
 func (w *world) play(steps int) {
@@ -43,9 +44,8 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		s.restores++
 		w.replace(s.place, "")
 		acceptable := []string{s.saved, s.want}
-		copied := w.pg != nil || w.served[s.saved] || w.served[s.want]
 		served := w.boot(s, nil)
-		blocked := s.refusal == service.ErrLogLacks || copied && s.refusal == service.ErrSeveral // by a copy
+		blocked := s.refusal == service.ErrLogLacks || w.pg != nil && s.refusal == service.ErrSeveral // by a copy
 		if !blocked && (s.refusal != "" || !slices.Contains(acceptable, served)) {
 			w.Fatalf("it serves %q, not one of %q: %v", served, acceptable, s.refusal)
 		}
@@ -71,14 +71,12 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		w.crowded[s.prefix] = true
 		s.place = w.newPlace("")
 		w.boot(s, nil)
-		if s.refusal != service.ErrElsewhere && (w.pg == nil || s.origin == "own") {
+		if s.refusal != service.ErrElsewhere && s.origin == "own" {
 			w.Fatalf("the data lies in the old location: %v", s.refusal)
 		}
 		return
 	case "copied config":
-		if !w.clonedCluster {
-			s.prefix, w.crowded[other.prefix] = other.prefix, true
-		}
+		s.prefix, w.crowded[other.prefix] = other.prefix, true
 	case "copied image":
 		*s = *w.newSite(s.origin)
 		s.prefix, w.crowded[other.prefix] = other.prefix, true
@@ -86,14 +84,11 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 		*s = modelSite{place: w.newPlace(other.place), prefix: other.prefix, origin: s.origin, want: other.want, harmless: true}
 		w.newMachine(s)
 		w.crowded[s.prefix] = true
-		if w.nodes > 1 {
-			s.prefix, w.clonedCluster = w.name("site"), true
-		}
 	case "drill":
 		meanwhile = func() {
 			w.crowded[s.prefix] = true
 			alone := *w
-			alone.nodes, alone.continuous = 1, false
+			alone.continuous = false
 			alone.boot(&modelSite{machine: alone.name("drill"), adapter: "drill", place: alone.newPlace(""), prefix: s.prefix, origin: "any"}, nil)
 			w.names = alone.names
 		}
@@ -125,7 +120,7 @@ func TestAnonymousContainer(t *testing.T) {
 	if _, _, err := w.start(s); advice.CodeOf(err) != service.ErrForeign {
 		t.Fatalf("the start ends with %v", err)
 	}
-	if _, refusal, _ := w.run(s, 0, "reset --yes"); !strings.Contains(refusal, "first set") {
+	if _, refusal, _ := w.run(s, "reset --yes"); !strings.Contains(refusal, "first set") {
 		t.Fatalf("the reset says %q", refusal)
 	}
 	w.newMachine(s)

@@ -1,8 +1,6 @@
 package backup_test
 
 import (
-	"os"
-	"syscall"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -13,7 +11,7 @@ import (
 // TestRestoreWithoutBump follows etcd's runbook three times, each time into a new directory, and then on another machine.
 // An import takes over no backup.
 func TestRestoreWithoutBump(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	p := newSite(t)
 	s, saved := stoppedWithBoth(p, "a"), p.dir+"/saved.db"
@@ -42,44 +40,6 @@ func TestRestoreWithoutBump(t *testing.T) {
 	p.put(c, p.dir+"/new", "h")
 	p.expectBackup(p.dir+"/new", "ah")
 	p.expectBackup(s.location, "ag")
-}
-
-func TestRestartAfterDrill(t *testing.T) {
-	tier.Gate(t)
-	t.Parallel()
-	for name, signal := range map[string]syscall.Signal{"crash": syscall.SIGKILL, "stop with only snapshots": syscall.SIGTERM} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := newSite(t)
-			s := stoppedWithBoth(p, "a")
-			flags := []string{"--snapshot-schedule=@yearly", "--snapshot-dir=" + s.snapshots}
-			if signal == syscall.SIGKILL {
-				flags = append(flags, "--continuous-backup="+s.location)
-			}
-			start := func() *clitest.Process {
-				server, c := p.serve(append(flags, s.data)...)
-				testaid.Eventually(t, "the snapshots are compared", func() bool {
-					_, err := os.Stat(p.dir + "/a/data/baseline-for-snapshots")
-					return err != nil
-				})
-				if out, _, _ := clitest.Run(t, nil, "status", "--endpoints="+c.Endpoints()[0]); !testaid.Shows(t, out, "!was away") {
-					t.Fatal(out)
-				}
-				clitest.Settles(t, clitest.ExitOK, "status --endpoints="+c.Endpoints()[0])
-				return server
-			}
-			production := start()
-			drill, _ := p.serve(append(flags, "--data-dir="+p.dir+"/drill", "--machine-name=drill", "--restore-if-empty")...)
-			drill.AwaitLog("backups are scheduled")
-			if signal == syscall.SIGKILL {
-				drill.AwaitLog("counts as a restore drill")
-			}
-			kill(drill)
-			production.Signal(signal)
-			production.Ends()
-			start()
-		})
-	}
 }
 
 func TestAdviceCountsNewKeys(t *testing.T) {

@@ -21,9 +21,9 @@ import (
 // TestRollback starts old data while the bucket is unreachable, and lets clients write beyond the backup's
 // revision and compact. It then follows the advice of status.
 func TestRollback(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	storage := newSiteWithS3(t)
-	inEachWorld(t, []string{"sqlite", "cluster", "postgres", "mysql"}[:tier.Cases(4, 1)], func(w *world) {
+	inEachWorld(t, []string{"sqlite", "postgres", "mysql"}, func(w *world) {
 		s := w.newSite("own")
 		w.boot(s, nil)
 		old, stale := w.newPlace(s.place), s.want
@@ -74,7 +74,7 @@ func TestRollback(t *testing.T) {
 		stop()
 		command := regexp.MustCompile(`keelson (restore \S+ ?` + regexp.QuoteMeta(strings.Fields(source)[0]) + `)`)
 		advised := command.FindStringSubmatch(strings.Join(strings.Fields(status), " "))[1]
-		_, refusal, code := w.run(s, 0, "restore --yes")
+		_, refusal, code := w.run(s, "restore --yes")
 		if code == clitest.ExitOK || !testaid.Shows(w.T, refusal, advised, "since the rollback") {
 			w.Fatalf("restore does not offer both states: %s", refusal)
 		}

@@ -2,7 +2,6 @@ package backup_test
 
 import (
 	"cmp"
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -57,17 +56,12 @@ type world struct {
 	*testing.T
 	random     *rand.Rand
 	dir        string
-	nodes      int
 	datastore  string
 	pg         *pgtest.Server
 	my         *mytest.Server
 	continuous bool
 	names      int
-	served     map[string]bool // the writes that some server has found at its start
 	crowded    map[string]bool // the prefixes that several sites have used
-
-	// A cloned cluster keeps its series, so the manual requires another location for it.
-	clonedCluster bool
 }
 
 // modelSite is a site, and what its operator believes.
@@ -89,15 +83,13 @@ type modelSite struct {
 
 func newWorld(t *testing.T, datastore string, continuous bool) *world {
 	w := &world{
-		T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), nodes: 1, datastore: datastore,
-		crowded: map[string]bool{}, continuous: continuous, served: map[string]bool{},
+		T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), datastore: datastore,
+		crowded: map[string]bool{}, continuous: continuous,
 	}
 	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
 		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
 	}
 	switch datastore {
-	case "cluster":
-		w.nodes = 3
 	case "postgres":
 		w.pg = pgtest.ForTest(t)
 	case "mysql":
@@ -186,8 +178,7 @@ func (w *world) database(s *modelSite) string {
 
 func (w *world) location(s *modelSite) string { return "s3://backups/" + w.Name() + "/" + s.prefix }
 
-// host returns the machine of a node.
-func (w *world) host(s *modelSite, node int) system.Host {
+func (w *world) host(s *modelSite) system.Host {
 	id, fileSystem, root := s.id, "ext4", filepath.Join(w.dir, w.name("root"))
 	if id == "" {
 		id, fileSystem = w.name("boot"), "tmpfs"
@@ -196,19 +187,19 @@ func (w *world) host(s *modelSite, node int) system.Host {
 		"etc/machine-id": id, "proc/self/mounts": "root / " + fileSystem, "dev/shm/.keep": "",
 		"sys/class/net/eth0/device": "", "sys/class/net/eth0/address": s.adapter, "sys/class/net/eth0/addr_assign_type": "0",
 	})
-	return system.Rooted(fmt.Sprint(s.machine, "-", node), root)
+	return system.Rooted(s.machine, root)
 }
 
-// run runs a command on the machine of a node, with its settings.
-func (w *world) run(s *modelSite, node int, command string) (stdout, stderr string, code int) {
-	return clitest.RunOn(w.T, w.host(s, node), nil, append(strings.Fields(command), w.flags(s, node)...)...)
+// run runs a command on the machine of a site, with its settings.
+func (w *world) run(s *modelSite, command string) (stdout, stderr string, code int) {
+	return clitest.RunOn(w.T, w.host(s), nil, append(strings.Fields(command), w.flags(s)...)...)
 }
 
-func (w *world) flags(s *modelSite, node int) []string {
+func (w *world) flags(s *modelSite) []string {
 	location := w.location(s)
 	flags := []string{
-		fmt.Sprintf("--data-dir=%s/%s/%d", w.dir, s.place, node),
-		fmt.Sprintf("--listen-client-urls=unix://%s/%s-%d.sock", w.dir, s.machine, node),
+		fmt.Sprintf("--data-dir=%s/%s/data", w.dir, s.place),
+		fmt.Sprintf("--listen-client-urls=unix://%s/%s.sock", w.dir, s.machine),
 		fmt.Sprint("--snapshot-retention=", modelRetention), "--snapshot-schedule=@every 1s", "--snapshot-dir=" + location + "/daily",
 		"--history-retention=1h", "--restore-if-empty", "--restore-origin=" + s.origin,
 	}
@@ -218,17 +209,12 @@ func (w *world) flags(s *modelSite, node int) []string {
 	if url := w.database(s); url != "" {
 		flags = append(flags, "--datastore="+url)
 	}
-	if w.nodes > 1 {
-		peer := "unix://" + w.dir + "/peer"
-		flags = append(flags, strings.Fields(fmt.Sprintf("--name=n%d --listen-peer-urls=%s%[1]d --join=%[2]s0,%[2]s1,%[2]s2 --cluster-size=3", node, peer))...)
-	}
 	return flags
 }
 
-// recover runs restore or reset, and the command that they print for the other nodes. If restore cannot
-// choose, the operator starts over.
+// recover runs restore or reset. If restore cannot choose, the operator starts over.
 func (w *world) recover(s *modelSite, command string) {
-	out, errs, code := w.run(s, 0, command+" --yes")
+	out, errs, code := w.run(s, command+" --yes")
 	w.Logf("%s\n%s%s", command, out, errs)
 	switch {
 	case code != 0 && command == "restore" && strings.Contains(errs, "keelson restore SOURCE"):
@@ -237,16 +223,11 @@ func (w *world) recover(s *modelSite, command string) {
 	case code != 0:
 		w.FailNow()
 	}
-	for node := 1; node < w.nodes; node++ {
-		if _, errs, code := w.run(s, node, "restore --rejoin --yes"); code != 0 {
-			w.Fatal(errs)
-		}
-	}
 	s.want = ""
 	if command == "reset" {
 		s.kept += 2*modelRetention + s.restores // also those of its earlier IDs
 	} else {
-		from := cmp.Or(w.database(s), fmt.Sprintf("%s/%s/0", w.dir, s.place))
+		from := cmp.Or(w.database(s), fmt.Sprintf("%s/%s/data", w.dir, s.place))
 		value, _, _ := clitest.Run(w.T, nil, "get", "/k", "--from="+from)
 		s.want = strings.TrimSpace(value)
 		if !slices.Contains(s.had, s.want) && !strings.Contains(out, "belongs to another machine") {
@@ -255,43 +236,23 @@ func (w *world) recover(s *modelSite, command string) {
 	}
 }
 
-// start returns the endpoint of the running site, or why a server has refused to start.
+// start returns the endpoint of the running site, or why its server has refused to start.
 func (w *world) start(s *modelSite) (endpoint string, stop func(), _ error) {
-	ctx, cancel := context.WithCancelCause(w.Context())
-	servers := make([]*embed.Server, w.nodes)
-	var starting sync.WaitGroup
-	for node := range servers {
-		settings := cli.AddDataFlags(new(cobra.Command))
-		testaid.Must(w, errors.Join(settings.Flags.Parse(w.flags(s, node)), settings.Config.Read(settings.Flags, nil)))
-		settings.Config.Server.Logger, settings.Config.Server.Host = testaid.NoLog(), w.host(s, node)
-		starting.Go(func() {
-			server, err := embed.Start(ctx, settings.Config.Server)
-			if err != nil {
-				cancel(err)
-				return
-			}
-			servers[node] = server
-			select {
-			case <-server.Ready():
-			case <-server.Done():
-				cancel(server.Err())
-			}
-		})
-	}
-	starting.Wait()
-	stop = func() {
-		cancel(nil)
-		for _, server := range servers {
-			if server != nil {
-				_ = server.Close()
-			}
-		}
-	}
-	if err := context.Cause(ctx); err != nil {
-		stop()
+	settings := cli.AddDataFlags(new(cobra.Command))
+	testaid.Must(w, errors.Join(settings.Flags.Parse(w.flags(s)), settings.Config.Read(settings.Flags, nil)))
+	settings.Config.Server.Logger, settings.Config.Server.Host = testaid.NoLog(), w.host(s)
+	server, err := embed.Start(w.Context(), settings.Config.Server)
+	if err != nil {
 		return "", nil, err
 	}
-	return servers[0].Endpoint(), stop, nil
+	stop = func() { _ = server.Close() }
+	select {
+	case <-server.Ready():
+		return server.Endpoint(), stop, nil
+	case <-server.Done():
+		defer stop()
+		return "", nil, server.Err()
+	}
 }
 
 // connect starts a site that must not refuse.
@@ -333,16 +294,15 @@ func (w *world) boot(s *modelSite, meanwhile func()) (served string) {
 		w.Fatal("that is another site's data")
 	}
 	s.had = append(s.had, served)
-	w.served[served] = true
 	w.write(s, c)
 	w.awaitSnapshot(s, c)
 	s.saved = s.want
 	if s.harmless {
 		w.expectHealthy(s, endpoint)
 	}
-	testaid.Eventually(w, "all nodes have recorded the data, and nothing is left to acknowledge", func() bool {
+	testaid.Eventually(w, "the data is recorded, and nothing is left to acknowledge", func() bool {
 		out, _, _ := clitest.Run(w.T, nil, "status", "--acknowledge", "-o=json", "--timeout=20s", "--endpoints="+endpoint)
-		return strings.Count(out, `"backup_id"`) >= w.nodes && !strings.Contains(out, `"notices"`) && !strings.Contains(out, `"learner"`)
+		return strings.Contains(out, `"backup_id"`) && !strings.Contains(out, `"notices"`)
 	})
 	if meanwhile != nil {
 		meanwhile()
@@ -384,7 +344,7 @@ func (w *world) awaitSnapshot(s *modelSite, c *clientv3.Client) {
 			return false
 		}
 		out, _, _ := clitest.Run(w.T, nil, "snapshot", "list", w.location(s)+"/daily")
-		return regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s-`, now.Header.Revision, s.machine)).MatchString(out)
+		return regexp.MustCompile(fmt.Sprintf(`-%d-\S+ .* on %s\b`, now.Header.Revision, s.machine)).MatchString(out)
 	})
 }
 

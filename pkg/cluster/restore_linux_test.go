@@ -11,25 +11,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
-// TestRestoreOneNodeOfJoinedCluster follows the advice for a cluster without --initial-cluster:
-// restore one node, and let the others join it with empty data directories.
-func TestRestoreOneNodeOfJoinedCluster(t *testing.T) {
-	tier.Gate(t)
-	t.Parallel()
-	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
-	all[0].startAlone().put("saved")
-	keelson(t, "snapshot", "save", "--endpoints="+all[0].cfg.ListenClientURLs[0], file)
-	for _, m := range all {
-		m.cfg.Cluster.ClusterSize = 3
-		m.wipe().join(all...)
-	}
-	keelson(t, "snapshot", "restore", file, "--data-dir="+all[2].cfg.DataDir, "--bump-revision=1000000000", "--mark-compacted")
-	for _, m := range all {
-		m.start()
-	}
-	oneCluster("saved", all...)
-}
-
 // TestRestoreAfterReplacements: the settings name only a machine that was removed.
 func TestRestoreAfterReplacements(t *testing.T) {
 	tier.Gate(t)

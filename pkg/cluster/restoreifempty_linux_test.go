@@ -13,49 +13,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-func TestRestoreIfEmpty(t *testing.T) {
-	tier.Gate(t)
-	t.Parallel()
-	for name, size := range map[string]int{"witness": 2, "three nodes": 3} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			location, witness := t.TempDir(), t.TempDir()
-			all := newMachines(t, size)
-			has := func(pattern string) {
-				testaid.Eventually(t, pattern, func() bool {
-					files, _ := filepath.Glob(pattern)
-					return len(files) > 0
-				})
-			}
-			for _, m := range all {
-				m.cfg.Backup = embed.BackupConfig{Schedule: "@every 1s", Dir: location, RestoreIfEmpty: true}
-				if m.cfg.Cluster.ClusterSize = size; size == 2 {
-					m.cfg.Cluster.Witness = witness
-				}
-				m.join(all...).start()
-			}
-			all[0].serves().put("k")
-			oneCluster("k", all...)
-			if has(location + "/keelson-*-[2-9]-*.db"); size == 2 {
-				has(witness + "/*witness*")
-			}
-			for _, m := range all {
-				m.wipe()
-			}
-			for _, m := range all {
-				m.start()
-			}
-			if oneCluster("k", all...); size == 2 {
-				return
-			}
-			all[0].wipe().start()
-			if oneCluster("k", all...); strings.Contains(all[0].said(), "restored the") {
-				t.Error("a node of a running cluster has restored the backup")
-			}
-		})
-	}
-}
-
 func TestRestoreIfEmptyWithInitialCluster(t *testing.T) {
 	t.Parallel()
 	cfg := nodeConfig(testaid.ShortDir(t), 0, embed.ClusterStateNew, 0, 1, 2)

@@ -1,11 +1,9 @@
 package cluster
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
@@ -20,26 +18,24 @@ import (
 // TestHistoryModelInOperation plays an operator's year on the history model, with the package's settings, a continuous
 // backup and a heartbeat. Each incident checks that its real problems stop the heartbeat, and follows their advice.
 // Afterwards the site must be quiet, have exactly the model's keys and revision, and serve no purged value.
+//
+// internal/simulation has these incidents for SQLite and Raft, so those only get the downgrades, which need old releases.
 func TestHistoryModelInOperation(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	for _, kind := range []string{"SQLite", threeNodes, "PostgreSQL"} {
 		t.Run(kind, func(t *testing.T) {
-			if kind != "SQLite" {
-				tier.Full(t)
-			}
 			t.Parallel()
-			m := newHistoryModel(t, kind)
-			if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequence
-				m.rnd = rand.New(rand.NewPCG(1, 1))
+			o := operate(newHistoryModel(t, kind))
+			incidents := map[string]func(){
+				"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
+				"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
 			}
-			o := operate(m)
-			incidents := map[string]func(){"start in an outage": o.startInOutage, "rollback": o.rollBack}
-			if tier.Exhaustive() {
+			if o.database != nil {
 				maps.Copy(incidents, map[string]func(){
 					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },
 					"drill": o.drill, "etcd's restore": o.restoreAsEtcd, "revived value": o.reviveLeak,
-					"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
-					"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
+					"start in an outage": o.startInOutage, "rollback": o.rollBack,
 				})
 			}
 			o.work()
@@ -169,11 +165,8 @@ func (o *operated) restoreAsEtcd() {
 	o.stop(o.servers...)
 	o.removeData()
 	first := o.servers[0]
-	target := []string{"--data-dir", first.data}
-	if i := slices.Index(first.settings, "--datastore"); i >= 0 {
-		target = append(target, "--force", "--datastore", first.settings[i+1])
-	}
-	o.keelson(append([]string{"snapshot", "restore", file}, target...)...)
+	database := first.settings[slices.Index(first.settings, "--datastore")+1]
+	o.keelson("snapshot", "restore", file, "--data-dir", first.data, "--force", "--datastore", database)
 	o.start(o.servers...)
 	o.continueFrom(l)
 }
@@ -190,40 +183,29 @@ func (o *operated) loseDisks() {
 	o.stop(o.servers...)
 	o.removeData()
 	o.start(o.servers...)
-	if o.database == nil {
-		o.expectAlarm("restored", o.servers...)
-		o.jumpTo(o.timeline)
-		o.acknowledge()
-	}
 }
 
-// whileOff runs a script for the directory $d of each copy of the data.
+// whileOff runs a script in the directory of the database.
 func (o *operated) whileOff(script string) {
 	o.stop(o.servers...)
-	dirs := "n?"
-	if o.database != nil {
-		dirs = "data"
-		testaid.Must(o.t, o.database.Kill())
-	}
-	o.run("sh", "-ec", `cd "$0"; for d in `+dirs+"; do "+script+"; done", cmp.Or(o.databaseDir, o.dir))
-	if o.database != nil {
-		testaid.Must(o.t, o.database.Start())
-	}
+	testaid.Must(o.t, o.database.Kill())
+	o.run("sh", "-ec", `cd "$0"; `+script, o.databaseDir)
+	testaid.Must(o.t, o.database.Start())
 	o.start(o.servers...)
 }
 
 var advisedRestore = regexp.MustCompile(`run: keelson restore (.*?) \(`)
 
-// rollBack returns all machines to an image, and then takes one of the two ways that status offers.
+// rollBack returns the database to an image, and then takes one of the two ways that status offers.
 func (o *operated) rollBack() {
 	purge := o.leak()
-	o.whileOff("cp -a $d $d.image")
+	o.whileOff("cp -a data data.image")
 	image := o.clone()
 	o.work()
 	purge()
 	o.awaitBackups()
 	later := o.clone()
-	o.whileOff("rm -r $d; mv $d.image $d")
+	o.whileOff("rm -r data; mv data.image data")
 	o.expectAlarm("rollback", o.servers...)
 	o.jumpTo(image)
 	o.write("since", "the rollback")

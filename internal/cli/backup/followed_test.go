@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -194,6 +195,7 @@ func TestLeakedPasswordAdvice(t *testing.T) {
 // TestCopiedDirectory: a copy leaves the original's backups alone,
 // and keeps working after these are removed.
 func TestCopiedDirectory(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	endpoint := "unix://" + dir + "/k.sock"

@@ -49,7 +49,7 @@ func (s *site) reset() string  { return "reset --config-file=" + s.dir + "/yaml 
 func (s *site) loseDisk()      { testaid.Must(s.t, os.RemoveAll(s.dir+"/data")) }
 
 func TestChangedLocationNamesTheData(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	s := packagedSite(t, "a", t.TempDir())
 	s.live("", "first")
@@ -99,7 +99,7 @@ func TestImportContinuesTheBackup(t *testing.T) {
 }
 
 func TestRestoreAtStartupIsReported(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	s := packagedSite(t, "a", t.TempDir(), "snapshot-retention: 100", "continuous-backup: "+t.TempDir())
 	s.live("", "original")
@@ -126,7 +126,7 @@ func TestRestoreAtStartupIsReported(t *testing.T) {
 }
 
 func TestSecondSiteInOneLocation(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	backups := t.TempDir()
 	a, b := packagedSite(t, "a", backups), packagedSite(t, "b", backups)
@@ -182,21 +182,8 @@ func TestResetAndUndo(t *testing.T) {
 	}
 }
 
-func TestResetOutlivesTheDisk(t *testing.T) {
-	tier.Gate(t)
-	t.Parallel()
-	log := t.TempDir()
-	s := packagedSite(t, "a", t.TempDir(), "continuous-backup: "+log)
-	s.live("", "old")
-	s.stop()
-	shows(t, clitest.ExitOK, s.reset()+"--yes")
-	s.loseDisk()
-	s.live("", "new")
-	nodetest.AwaitShipped(t, log, s.revision)
-}
-
 func TestSnapshotsExpireAcrossRestores(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	backups := t.TempDir()
 	s := packagedSite(t, "a", backups, "snapshot-retention: 2")

@@ -168,6 +168,9 @@ func TestRestoreCluster(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tier.Gate(t)
+			if name != "listed" { // internal/simulation restores such clusters
+				tier.Full(t)
+			}
 			t.Parallel()
 			shared, nodes := testaid.ShortDir(t), make([]*site, c.nodes)
 			testaid.Must(t, os.Mkdir(shared+"/witness", 0o700))

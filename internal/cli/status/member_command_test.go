@@ -59,7 +59,7 @@ func (c *trio) exitsRemoved(name string) {
 }
 
 func TestStatusOfCluster(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	c := startTrio(t)
 	status, list := "status"+c.at("a"), "member list"+c.at("a")

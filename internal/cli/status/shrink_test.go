@@ -10,7 +10,7 @@ import (
 
 // TestShrink shrinks a cluster to one node.
 func TestShrink(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	c := startTrio(t)
 	for _, command := range []string{"status", "status -o json", "member list", "member remove c"} {

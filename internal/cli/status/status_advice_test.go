@@ -27,7 +27,7 @@ func TestStatusOfLoneNodeWithWitness(t *testing.T) {
 
 // TestStatusAdviceForWitness follows the next step of each problem of two nodes and a witness.
 func TestStatusAdviceForWitness(t *testing.T) {
-	tier.Gate(t)
+	tier.Full(t)
 	t.Parallel()
 	c, share := newPair(t, "unix"), filepath.Join(t.TempDir(), "share")
 	status := "status" + c.at("a")
