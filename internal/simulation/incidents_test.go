@@ -429,6 +429,9 @@ func (a *actor) shrink() {
 // replace is a machine that dies with its disk intact. Its Node may be deleted before the operator names it in some way.
 func (a *actor) replace() {
 	old := a.take()
+	if !slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m != old && m.enabled && m.joinArgs == nil }) {
+		return // the loss of all members is lostMachines, which needs a remote backup
+	}
 	a.destroyed++
 	a.powerOff(old)
 	old.role = dead
