@@ -97,14 +97,14 @@ func (b *bucket) serve(answer *httptest.ResponseRecorder, r *http.Request) {
 		b.claims = append(b.claims, m)
 	case partName.MatchString(r.URL.Path):
 		b.shipped(m, path.Base(r.URL.Path))
-	case m.role == stray:
+	case m.role == stray || m.role == outlived && m.on:
 		b.foreign[path.Base(r.URL.Path)] = true
 	}
 }
 
 // shipped checks that the writer of the continuous backup changes only with a claim, and never to a copy of a running site.
 func (b *bucket) shipped(m *machine, name string) {
-	if m.role == stray {
+	if m.role == stray || m.role == outlived && m.on {
 		b.w.fail(ruleOneShipper, "%s, which is only a copy, has written %s", m, name)
 	}
 	if m == b.shipper {

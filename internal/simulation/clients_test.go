@@ -131,7 +131,7 @@ func (c *clients) put(m *machine, value string) bool {
 	if got == nil {
 		return false
 	}
-	if c.w.isOldMajority(m) {
+	if m.role == outlived { // such machines may continue as a cluster: see docs/cluster-recovery.md
 		return true
 	}
 	done := write{key: key, revision: got.Header.Revision, via: m}

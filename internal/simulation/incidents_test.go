@@ -58,6 +58,7 @@ var incidents = []incident{
 	{"rolling-replacement", 3, (*actor).rollingReplacement, isCluster, wholeSite},
 	{"deleted-node", 3, (*actor).deletedNode, isCluster, machines},
 	{"retired-boots", 14, (*actor).retiredBoots, hasRetired, machines},
+	{"old-nodes-return", 6, (*actor).oldNodesReturn, hasOutlived, calm},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
 
 	{"dead-disks", 2, (*actor).deadDisks, canStartEmpty, calm},
@@ -91,9 +92,10 @@ func hasBackup(w *world) bool  { return w.backups.newest > 0 }
 func canMove(w *world) bool {
 	return hasBackup(w) && w.site.hasRemoteBackup() && w.site.continuous != onDisk
 }
-func canGrow(w *world) bool    { return w.site.nodes < 5 && w.site.continuous != onDisk }
-func canShrink(w *world) bool  { return w.site.nodes > 2 }
-func hasRetired(w *world) bool { return len(w.with(retired, dead, gone)) > 0 }
+func canGrow(w *world) bool     { return w.site.nodes < 5 && w.site.continuous != onDisk }
+func canShrink(w *world) bool   { return w.site.nodes > 2 }
+func hasOutlived(w *world) bool { return len(w.with(outlived)) > 0 }
+func hasRetired(w *world) bool  { return len(w.with(retired, dead, gone)) > 0 }
 
 // showsLife reports whether a machine that is cut off from the other nodes can tell that they serve.
 func showsLife(w *world) bool {
@@ -148,6 +150,21 @@ func (a *actor) maybe() bool { return a.random.IntN(2) == 0 }
 
 // pause lets up to limit pass.
 func (a *actor) pause(limit time.Duration) { a.sleep(time.Duration(a.random.Int64N(int64(limit)))) }
+
+// outage is pause for a broken link. Some end just when a server stops, so that it starts in another world than it has left.
+func (a *actor) outage(limit time.Duration) {
+	var stopped <-chan struct{}
+	if a.maybe() {
+		stopped = a.stopped
+	}
+	over := time.After(time.Duration(a.random.Int64N(int64(limit))))
+	a.unlocked(func() {
+		select {
+		case <-stopped:
+		case <-over:
+		}
+	})
+}
 
 func (a *actor) bootAll(all []*machine) {
 	for _, m := range shuffled(a.random, all) {
@@ -231,7 +248,7 @@ func (a *actor) isolate(some []*machine) (heal func()) {
 func (a *actor) partition() {
 	all := shuffled(a.random, a.with(wanted))
 	defer a.isolate(all[:1+a.random.IntN(max(len(all)/2, 1))])()
-	a.pause(90 * time.Second)
+	a.outage(90 * time.Second)
 }
 
 func (a *actor) moveLeader() {
@@ -256,7 +273,7 @@ func (a *actor) bucketAway() {
 	} else {
 		defer a.net.cut([]*adapter{a.bucket.adapter}, adapters(a.machines))()
 	}
-	a.pause(2 * time.Minute)
+	a.outage(3 * time.Minute)
 	if m := a.with(wanted)[0]; a.site.continuous == onDisk && !m.busy && a.destroyed == 0 && a.serving() != nil {
 		a.takeAll([]*machine{m})
 		a.awaitShipping(m, 2*time.Minute)
@@ -297,7 +314,7 @@ func (a *actor) lostMachines() {
 		a.loseDisks(rest...)
 	}
 	for _, old := range lost {
-		old.role = dead
+		old.role = outlived
 		m := a.provision()
 		a.configure(m, true)
 		m.copySettings(old)
@@ -435,6 +452,9 @@ func (a *actor) replace() {
 	a.destroyed++
 	a.powerOff(old)
 	old.role = dead
+	if a.destroyed > a.tolerates {
+		old.role = outlived
+	}
 	m := a.provision()
 	if a.maybe() && a.clients.deleteNode(old) {
 		a.sleep(15 * time.Second)
@@ -487,6 +507,15 @@ func (a *actor) retiredBoots() {
 	off := slices.DeleteFunc(a.with(retired, dead, gone), func(m *machine) bool { return m.on || m.busy || !m.enabled })
 	a.bootAll(a.takeAll(off))
 	a.sleep(30 * time.Second)
+}
+
+// oldNodesReturn boots machines that were taken for lost. They must leave the site and its backup alone.
+func (a *actor) oldNodesReturn() {
+	old := shuffled(a.random, a.with(outlived))
+	old = old[:1+a.random.IntN(len(old))]
+	a.bootAll(old)
+	a.pause(2 * time.Minute)
+	a.powerOff(old...)
 }
 
 // longerRetention changes a setting on all wanted machines, one at a time.

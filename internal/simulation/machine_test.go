@@ -60,11 +60,12 @@ type machine struct {
 type role int
 
 const (
-	wanted  role = iota // it should serve
-	retired             // a tool has replaced it, and has only deleted its Node
-	dead                // it has failed, and nobody has told keelson
-	gone                // the operator has told keelson that it is gone for good
-	stray               // a clone or a drill
+	wanted   role = iota // it should serve
+	retired              // a tool has replaced it, and has only deleted its Node
+	dead                 // it has failed, and nobody has told keelson
+	outlived             // it is dead, and the site has had to continue by force or from a backup
+	gone                 // the operator has told keelson that it is gone for good
+	stray                // a clone or a drill
 )
 
 func (m *machine) String() string     { return m.name }
@@ -193,6 +194,8 @@ func (m *machine) start() {
 	m.service = p
 	m.w.background(func() {
 		m.w.await(p.exited)
+		close(m.w.stopped)
+		m.w.stopped = make(chan struct{})
 		if m.service == p {
 			m.service = nil
 		}

@@ -314,7 +314,7 @@ func (w *world) follow(f finding) bool {
 
 // stopOthers stops keelson on the machines that are not wanted, and reports whether there were any.
 func (w *world) stopOthers() (stopped bool) {
-	for _, m := range w.with(retired, dead, gone) {
+	for _, m := range w.with(retired, dead, gone, outlived) {
 		if m.service != nil {
 			w.note("%s$ systemctl stop keelson", m)
 			m.stop()
@@ -408,10 +408,15 @@ func (w *world) recover() bool {
 		candidates = slices.DeleteFunc(candidates, func(m *machine) bool { return !hasData(m) })
 	}
 	for _, m := range candidates {
-		out, ok := m.run("join", "--recover", "--yes")
+		args := []string{"join", "--recover", "--yes"}
+		out, ok := m.run(args...)
+		if strings.Contains(out, "add --address") {
+			args = append(args, "--address="+m.ip.String())
+			out, ok = m.run(args...)
+		}
 		if strings.Contains(out, "run keelson restore, and then this command") {
 			m.restore()
-			_, ok = m.run("join", "--recover", "--yes")
+			_, ok = m.run(args...)
 		}
 		if ok {
 			w.told, m.joinArgs = "keelson join --recover", nil

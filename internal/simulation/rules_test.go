@@ -13,8 +13,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // rule is a promise that the simulation checks.
@@ -58,12 +56,12 @@ func (w *world) suspect(broken rule, format string, args ...any) {
 // checkRules ends a round. The operator has just seen this healthy report.
 func (w *world) checkRules(r *health.Report) {
 	via := w.with(wanted)[0]
+	w.checkGone()
 	w.checkTolerance(r)
 	w.checkWrites(via)
 	w.checkRenewals()
 	w.clients.checkDeadlines(via)
 	w.checkBackups(via)
-	w.checkGone()
 	w.checkFiles()
 	w.checkPurged()
 	w.checkPileUp(false)
@@ -71,7 +69,6 @@ func (w *world) checkRules(r *health.Report) {
 	if w.doubt != "" && w.told == "" && !w.rewound {
 		w.fail(w.doubtRule, "%s", w.doubt)
 	}
-	w.restarted = w.restarted || w.told != ""
 	w.round = round{tolerates: *r.Tolerates}
 }
 
@@ -97,20 +94,6 @@ func (w *world) checkTolerance(r *health.Report) {
 	if left := len(voters) - len(strangers) - promised; len(strangers) > 0 && left <= len(voters)/2 {
 		w.fail(ruleTolerance, "all is well, but the majority of %v depends on %v, which the operator has retired", voters, strangers)
 	}
-}
-
-// isOldMajority is the one exception to ruleOneCluster. Machines that a restore or a recovery has left behind continue if they
-// are a majority of the old cluster, unless they have heard of their removal: see docs/cluster-recovery.md.
-func (w *world) isOldMajority(m *machine) bool {
-	if m.role == wanted || !w.restarted && w.told == "" {
-		return false
-	}
-	voters := slices.DeleteFunc(drivers.Members(m.dataDir()), func(member raftlog.Member) bool { return member.Learner })
-	running := slices.DeleteFunc(w.with(retired, dead, gone), func(old *machine) bool {
-		votes := slices.ContainsFunc(voters, func(member raftlog.Member) bool { return slices.Contains(member.PeerURLs, old.peerURL()) })
-		return !votes || layout.Inspect(old.dataDir()).Removed
-	})
-	return 2*len(running) > len(voters)
 }
 
 func (w *world) checkWrites(via *machine) {
@@ -231,6 +214,9 @@ func (w *world) checkBackups(via *machine) {
 
 // declareGone follows a command with which the operator has told keelson that m will not come back.
 func (w *world) declareGone(m *machine, how string) {
+	if m.role == outlived { // the recovery has removed it
+		return
+	}
 	m.role, m.declared = gone, how
 	w.background(func() {
 		secret := rand.Text()

@@ -24,6 +24,7 @@ type world struct {
 	net     *network
 	bucket  *bucket
 	clients *clients
+	stopped chan struct{} // closed and replaced when a service stops
 
 	site      site   // as it should be now
 	packaged  string // the package's keelson.yaml
@@ -32,7 +33,6 @@ type world struct {
 	addresses int
 	witnesses int  // how often the witness has moved
 	retention int  // how many snapshots the operator wants to keep
-	restarted bool // a restore or a recovery has started the data again
 	played    plan // the incidents that have begun
 
 	round
@@ -55,6 +55,7 @@ type round struct {
 
 func newWorld(dir, packaged string, s site) *world {
 	w := &world{began: time.Now(), dir: dir, net: newNetwork(s.delay), site: s, packaged: packaged, token: jointoken.New(), retention: 3}
+	w.stopped = make(chan struct{})
 	w.mu.Lock()
 	w.bucket = newBucket(w)
 	w.startMonitor()
