@@ -64,7 +64,7 @@ func (o *Flags) LocalKubeconfig() string {
 	if o.namedSource() != "" {
 		return ""
 	}
-	plane, _ := switchover.FindControlPlane(o.Access.Host.Path("")) // zero if this user may not read it
+	plane, _ := switchover.FindControlPlane(cli.HostOf(o.cmd.Context()).Path("")) // zero if this user may not read it
 	return plane.Kubeconfig
 }
 
@@ -77,7 +77,7 @@ func (o *Flags) namedSource() string {
 // adoptAPIFiles uses the keys and the audit log of this machine's kube-apiserver, unless the source may belong
 // to another cluster. The user has not asked for them, so the command continues if they are unusable.
 func (o *Flags) adoptAPIFiles() {
-	if named := o.namedSource(); named != "" && cli.ServerLocation(named).Address != cli.PackagedServer(o.Access.Host) {
+	if named := o.namedSource(); named != "" && cli.ServerLocation(named).Address != cli.PackagedServer(cli.HostOf(o.cmd.Context())) {
 		return
 	}
 	report := func(what, name string, err error) {
