@@ -37,7 +37,7 @@ func (w *world) hasUninvited() bool {
 
 // canStartEmpty excludes clusters whose settings may name an address that is gone. Empty nodes wait for that one.
 func canStartEmpty(w *world) bool {
-	changed := len(w.with(retired, dead)) > 0 || w.addresses > len(w.machines)
+	changed := len(w.with(retired, dead, outlived)) > 0 || w.addresses > len(w.machines)
 	return isTidy(w) && len(w.with(gone)) == 0 && (!isCluster(w) || !changed)
 }
 
@@ -221,7 +221,6 @@ func (a *actor) reset() {
 		if len(others) == 0 && a.maybe() { // only the backup locations then know of the reset
 			first.wipe("/var/lib/keelson")
 		}
-		a.purged = nil // the new store knows no purge, and undelete may find the values in the old backups
 		for key := range a.clients.sent {
 			a.clients.sent[key] = false
 		}

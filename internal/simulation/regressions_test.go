@@ -9,12 +9,13 @@ import (
 // regressions are plans that the gate plays whatever the seeds choose. The first word selects the site, which the comment describes.
 var regressions = map[string]string{
 	// One server, with both backups in the bucket.
-	"identities":     "28 renamed-hosts:1 reinstalled-systems:1 moved-disks:1 changed-path:1 dead-disks:1",
-	"neighbors":      "28 drill:1 drill:8 drill:9 second-site:1 second-site:9",
-	"old data":       "28 rollback:1 rollback:201 missing-mount:1 long-outage:1",
-	"purges":         "28 purge:1 restore-purged:1 restore-purged:4 restore-purged:8 etcd-restore:1",
-	"resets":         "28 reset:1 reset:176 reset:936",
-	"only snapshots": "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
+	"identities":      "28 renamed-hosts:1 reinstalled-systems:1 moved-disks:1 changed-path:1 dead-disks:1",
+	"neighbors":       "28 drill:1 drill:8 drill:9 second-site:1 second-site:9",
+	"old data":        "28 rollback:1 rollback:201 missing-mount:1 long-outage:1",
+	"purges":          "28 purge:1 restore-purged:1 restore-purged:4 restore-purged:8 etcd-restore:1",
+	"resets":          "28 reset:1 reset:176 reset:936",
+	"purge and reset": "28 rollback:201 reset:1",
+	"only snapshots":  "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
 
 	// Three nodes, with both backups in the bucket.
 	"lost disks":        "17 dead-disks:1 lost-disk:1",

@@ -87,7 +87,7 @@ func (w *world) checkPileUp(graceHasEnded bool) {
 	if !isTidy(w) {
 		return
 	}
-	oneWriter := len(w.with(wanted, retired, dead, gone)) == 1 && !w.lineage.relocated
+	oneWriter := len(w.with(wanted, retired, dead, gone, outlived)) == 1 && !w.lineage.relocated
 	for _, m := range w.with(wanted) {
 		all := slices.DeleteFunc(w.ownSnapshots(m), func(s inventory.Snapshot) bool { return s.Time.Before(w.lineage.detached) })
 		counts := map[string]int{}

@@ -22,12 +22,9 @@ type purgeMask struct {
 	complete bool // a server has listed them, so records in the parts do not count
 }
 
-// newPurgeMask begins with the purges beside the backups, unless a server is among the sources.
+// newPurgeMask begins with the purges beside the backups.
 func newPurgeMask(ctx context.Context, all *Reader, from []part) *purgeMask {
 	m := &purgeMask{all: all}
-	if all.Server {
-		return m
-	}
 	keys, _ := cli.Keys(all.cmd) // Find reports a key that it lacks
 	reader, searched := ledger.Reader{Keys: keys}, make(map[[2]string]bool)
 	for _, f := range from {
@@ -57,6 +54,7 @@ func (m *purgeMask) add(purges purge.List, err error) {
 func (m *purgeMask) apply(ctx context.Context, f part, r past.Reader) past.Reader {
 	if f.Kind == cli.KindServer {
 		purges, err := m.all.Purges(ctx)
+		m.purges = m.purges.Without(purges) // the server's own records take precedence, but a reset has left it none
 		m.add(purges, err)
 		m.complete = err == nil
 		m.all.joinedPurges = append(m.all.joinedPurges, purges...)
