@@ -65,7 +65,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 	} {
 		t.Run(tc.listens+" with a certificate for "+tc.cert, func(t *testing.T) {
 			logger, hook := test.NewNullLogger()
-			s := &Server{log: logrus.NewEntry(logger), backend: &backend{node: tc.cluster}}
+			s := &Server{set: new(settings), log: logrus.NewEntry(logger), backend: &backend{node: tc.cluster}}
 			urls, err := listen.ParseURLs(strings.Fields(tc.listens))
 			if err != nil {
 				t.Fatal(err)
