@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -62,7 +63,7 @@ func S3Options(ctx context.Context, location string) (opt s3config.Options, err 
 	}
 	opt.Host = HostOf(ctx)
 	resolved, _ := opt.Resolve() // opening the location reports an error
-	if _, err := os.ReadFile(resolved.Bundle); err != nil && resolved.Bundle != "" {
+	if _, err := smallfile.Read(resolved.Bundle, smallfile.MaxPEM); err != nil && resolved.Bundle != "" {
 		opt.CAFile = resolved.Bundle // unlike a server, a command reports that it is unreadable
 	}
 	return opt, nil

@@ -7,13 +7,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/units"
 )
 
@@ -97,7 +97,7 @@ func newSigner(options map[string]string) (*Signer, error) {
 	keys := map[string][]byte{}
 	for _, name := range []string{"priv-key", "pub-key"} {
 		if file := options[name]; file != "" {
-			if keys[name], err = os.ReadFile(file); err != nil {
+			if keys[name], err = smallfile.Read(file, smallfile.MaxPEM); err != nil {
 				return nil, fmt.Errorf("%s: %w", name, err)
 			}
 		}

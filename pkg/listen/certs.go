@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // TLSFiles say which certificates a server shows and which it asks for.
@@ -115,7 +117,7 @@ func (c *Certs) readFiles() (found fileContents, err error) {
 			found[i] = c.content[i] // a pipe says it once
 			continue
 		}
-		text, err := os.ReadFile(name)
+		text, err := smallfile.Read(name, smallfile.MaxPEM)
 		if errors.Is(err, fs.ErrPermission) {
 			return found, fmt.Errorf("certificates: %w: let the user that keelson runs as (%d) read it", err, os.Getuid())
 		} else if err != nil {

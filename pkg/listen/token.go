@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"os"
@@ -15,11 +14,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 )
-
-// maxTokenFile keeps a wrong path, such as /dev/urandom, from filling the memory.
-const maxTokenFile = 64 << 10
 
 // readToken is readFiles for a TokenFile, which takes the certificate's slot.
 func (c *Certs) readToken() (found fileContents, err error) {
@@ -27,11 +24,7 @@ func (c *Certs) readToken() (found fileContents, err error) {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() && !info.IsDir() && c.content[0] != nil {
 		return c.content, nil // a pipe can be read only once
 	}
-	f, err := os.Open(name)
-	if err == nil {
-		defer f.Close()
-		found[0], err = io.ReadAll(io.LimitReader(f, maxTokenFile))
-	}
+	found[0], err = smallfile.Read(name, smallfile.MaxText)
 	if err == nil {
 		return found, nil
 	}

@@ -7,13 +7,15 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // Read returns the text of a file without its byte order mark, the line break at its end,
 // and blank lines after that. UTF-16, which PowerShell writes, is converted. Spaces in the
 // password's own line are part of the password.
 func Read(path string) (string, error) {
-	content, err := os.ReadFile(path)
+	content, err := smallfile.Read(path, smallfile.MaxText)
 	if err != nil {
 		return "", err
 	}

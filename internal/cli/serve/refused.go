@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
@@ -19,7 +20,7 @@ func NoteBadSettings(ctx context.Context, args, environ []string, why error) {
 	text := strings.Join(slices.Concat(args, environ), "\n")
 	if path := findSetting(text, "config.file"); path != "" {
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // a pipe would block
-			file, _ := os.ReadFile(path)
+			file, _ := smallfile.Read(path, smallfile.MaxText)
 			text += "\n" + string(file)
 		}
 	}

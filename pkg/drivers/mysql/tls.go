@@ -1,14 +1,15 @@
 package mysql
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // The values of ssl-mode, which MySQL's programs also use.
@@ -80,7 +81,7 @@ func (t *tlsSettings) config() (*tls.Config, error) {
 	}
 	c := &tls.Config{InsecureSkipVerify: t.mode != tlsVerifyIdentity}
 	if t.ca != "" {
-		pem, err := os.ReadFile(t.ca)
+		pem, err := smallfile.Read(t.ca, smallfile.MaxPEM)
 		if err != nil {
 			return nil, fmt.Errorf("ssl-ca: %w", err)
 		}
@@ -93,6 +94,9 @@ func (t *tlsSettings) config() (*tls.Config, error) {
 		c.VerifyConnection = func(state tls.ConnectionState) error { return verifyChain(state.PeerCertificates, c.RootCAs) }
 	}
 	if t.cert != "" {
+		if err := cmp.Or(smallfile.Check(t.cert, smallfile.MaxPEM), smallfile.Check(t.key, smallfile.MaxPEM)); err != nil {
+			return nil, fmt.Errorf("ssl-cert and ssl-key: %w", err)
+		}
 		pair, err := tls.LoadX509KeyPair(t.cert, t.key)
 		if err != nil {
 			return nil, fmt.Errorf("ssl-cert and ssl-key: %w", secretfile.ExplainKey(t.key, err))

@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // Config makes the configuration of a connection. It reads all files that the URL, the
@@ -194,6 +195,14 @@ func (s settings) parse(h *host) (*pgx.ConnConfig, error) {
 	}
 	if s["connect_timeout"] != "" { // libpq takes a negative value for 0
 		known["connect_timeout"] = fmt.Sprint(s.number("connect_timeout", 0))
+	}
+	for _, name := range []string{"sslrootcert", "sslcert", "sslkey"} {
+		if err := smallfile.Check(s[name], smallfile.MaxPEM); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	if err := smallfile.Check(s["passfile"], smallfile.MaxText); err != nil { // pgx reads PGPASSFILE by itself
+		return nil, fmt.Errorf("passfile: %w", err)
 	}
 	c, err := pgx.ParseConfigWithOptions(known.String(), pgx.ParseConfigOptions{ParseConfigOptions: pgconn.ParseConfigOptions{
 		GetSSLPassword: func(context.Context) string { return s["sslpassword"] },

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgpassfile"
 
 	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // password returns the password for a host: from password_file, or from the places where
@@ -20,6 +21,9 @@ func (s settings) password(h host, database, user string) (string, error) {
 	}
 	if s["password"] != "" {
 		return s["password"], nil
+	}
+	if err := smallfile.Check(s["passfile"], smallfile.MaxText); err != nil {
+		return "", fmt.Errorf("passfile: %w", err)
 	}
 	lines, err := pgpassfile.ReadPassfile(s["passfile"])
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgservicefile"
+
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // sslModes are in the order of their strictness.
@@ -30,7 +32,7 @@ func findService(file, name string) (service, error) {
 		files = append(files, filepath.Join(dir, "pg_service.conf"))
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		text, err := smallfile.Read(file, smallfile.MaxText)
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 var tlsVersions = map[string]uint16{
@@ -90,7 +92,7 @@ func (s settings) revocations() (lists []*x509.RevocationList, err error) {
 
 // readLists reads a file with at least one revocation list.
 func readLists(file string) (lists []*x509.RevocationList, err error) {
-	text, err := os.ReadFile(file)
+	text, err := smallfile.Read(file, smallfile.MaxPEM)
 	if err != nil {
 		return nil, err
 	}
