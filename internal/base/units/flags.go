@@ -2,6 +2,7 @@ package units
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -9,7 +10,7 @@ import (
 )
 
 // AllowInFlags makes the duration flags of fs accept what ParseDuration does, and the
-// flags named *-bytes what ParseBytes does. No integer is read as octal for its leading zero.
+// flags named *-bytes what ParseBytes does, and other integers what ParseInt does.
 func AllowInFlags(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		switch {
@@ -35,6 +36,9 @@ type durationValue struct{ pflag.Value }
 
 func (v durationValue) Set(text string) error {
 	d, err := ParseDuration(text)
+	if n, isNumber := ParseInt(text); err != nil && isNumber {
+		return fmt.Errorf("not a duration: write it with a unit, such as %ds if seconds are meant", n)
+	}
 	if err != nil {
 		return err
 	}
@@ -43,7 +47,12 @@ func (v durationValue) Set(text string) error {
 
 type decimalValue struct{ pflag.Value }
 
-func (v decimalValue) Set(text string) error { return v.Value.Set(decimal(text)) }
+func (v decimalValue) Set(text string) error {
+	if n, ok := ParseInt(text); ok {
+		text = strconv.FormatInt(n, 10)
+	}
+	return v.Value.Set(decimal(text)) // which reports a mistake, or takes a large uint64
+}
 
 type bytesValue struct{ pflag.Value }
 

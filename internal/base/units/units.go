@@ -80,6 +80,20 @@ func durationUnit(name string) time.Duration {
 
 var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
 
+// ParseInt parses a whole number. A leading zero does not make it octal. It may have an exponent,
+// because Helm prints large numbers as 8.589934592e+09.
+func ParseInt(text string) (n int64, ok bool) {
+	text = strings.TrimSpace(text)
+	if n, err := strconv.ParseInt(decimal(text), 0, 64); err == nil {
+		return n, true
+	}
+	f, err := strconv.ParseFloat(text, 64)
+	if err != nil || !strings.ContainsAny(text, "eE") || f != math.Trunc(f) || math.Abs(f) >= math.MaxInt64 {
+		return 0, false
+	}
+	return int64(f), true
+}
+
 // decimal removes the leading zeros for which Go reads a number as octal.
 func decimal(text string) string { return leadingZeros.ReplaceAllString(text, "$1$2") }
 
@@ -87,15 +101,11 @@ func decimal(text string) string { return leadingZeros.ReplaceAllString(text, "$
 // of 1024, GB and G powers of 1000, as in Kubernetes.
 func ParseBytes(text string) (int64, error) {
 	text = strings.TrimSpace(text)
-	if n, err := strconv.ParseInt(decimal(text), 0, 64); err == nil {
+	if n, ok := ParseInt(text); ok {
 		return n, nil
 	}
-	// Helm prints large numbers as 8.589934592e+09.
-	if f, err := strconv.ParseFloat(text, 64); err == nil {
-		if !strings.ContainsAny(text, "eE") || f != math.Trunc(f) || math.Abs(f) >= math.MaxInt64 {
-			return 0, errBytes
-		}
-		return int64(f), nil
+	if _, err := strconv.ParseFloat(text, 64); err == nil { // a fraction, which has probably lost its unit
+		return 0, errBytes
 	}
 	// humanize ignores commas, and would take 1,5GiB for 15 GiB.
 	n, err := humanize.ParseBytes(text)

@@ -56,3 +56,20 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// FuzzParseInt: a number means the same when it is printed again, and as a size.
+func FuzzParseInt(f *testing.F) {
+	for _, seed := range []string{"", "0", "-010", "0x10", "1_000", "1e+06", "8.589934592e+09", "1.5e0", "1e19", "inf", "0x1p4", " 7\n"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		n, ok := ParseInt(text)
+		if !ok {
+			return
+		}
+		again, _ := ParseInt(strconv.FormatInt(n, 10))
+		if size, err := ParseBytes(text); again != n || size != n || err != nil {
+			t.Errorf("%q is %d, then %d, and as a size %d, %v", text, n, again, size, err)
+		}
+	})
+}
