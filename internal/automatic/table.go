@@ -181,6 +181,10 @@ var noticeable = []Row{{
 	Trigger: "The data is handed back to kine.",
 	Changes: "A server that runs as kine stops.",
 }, {
+	Job: jobs.Sockets, Page: "configuration.md",
+	Trigger: "The file of a unix socket for clients or metrics is removed or replaced.",
+	Changes: "It is created again. If that fails, the server is not ready until it succeeds.",
+}, {
 	Job: jobs.Certificates, Page: "tls.md",
 	Trigger: "The certificate files change.",
 	Changes: "New connections use them.",

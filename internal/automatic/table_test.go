@@ -83,6 +83,7 @@ var twins = map[jobs.Job]string{
 	jobs.Reopen:           "pkg/embed TestPostgresTrouble",                              // the database restarts without a loss
 	jobs.FileCheck:        "pkg/drivers/sqlite TestFilesTouched",                        // a backup program visits the files
 	jobs.KineWatch:        "internal/migrate/takeover TestWatchOutlastsOutage",          // the database is away
+	jobs.Sockets:          "pkg/embed TestSocketLeftAlone",                              // another server has the path
 	jobs.Certificates:     "pkg/listen TestHalfWrittenFiles",                            // a renewal is in progress
 	jobs.Heartbeat:        "internal/health/ping TestDelivery",                          // a redirect delivers the ping
 }

@@ -66,6 +66,8 @@ const (
 	CodeMemoryLimit  Code = "memory-limit"
 	CodeHeartbeat    Code = "heartbeat"
 	CodeLazySync     Code = "lazy-sync"
+	CodeSetting      Code = "setting"
+	CodeSocket       Code = "socket"
 
 	CodeDiskFull    Code = "disk-full"
 	CodeDiskLow     Code = "disk-low"
@@ -226,6 +228,14 @@ var codeTable = []struct {
 		{
 			CodeLazySync, warning, "`/dev/shm` is full, so `--lazy-sync` does not reduce disk writes.",
 			"Free 8 MiB there, but delete no file named `keelson-*`.", "lazy-sync.md#limits",
+		},
+		{
+			CodeSetting, warning, "A setting opens the data to others, or looks like a mistake in a template.",
+			"Correct the setting that the message names, and restart.", "configuration.md#warnings",
+		},
+		{
+			CodeSocket, problem, "The file of a unix socket is gone, and the server cannot create it again.",
+			"Fix the cause that the message names, or restart keelson.", "configuration.md#unix-sockets",
 		},
 	}},
 	{"Disks, quotas and damage", []meaning{

@@ -49,6 +49,8 @@ func (r *Report) Judge() {
 		r.judgeRetention(&r.Nodes[i])
 		r.judgeLazySync(&r.Nodes[i])
 		r.judgeHeartbeat(&r.Nodes[i])
+		r.judgeSettings(&r.Nodes[i])
+		r.judgeSocket(&r.Nodes[i])
 		r.judgeClients(&r.Nodes[i])
 		r.judgeLockout(&r.Nodes[i])
 	}

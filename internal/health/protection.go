@@ -113,7 +113,10 @@ func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
 		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys = "", nil
-		r.Nodes[i].LockedOut = false
+		r.Nodes[i].LockedOut, r.Nodes[i].Settings = false, nil
+		if n.LostSocket != "" {
+			r.Nodes[i].LostSocket = "its log has the details"
+		}
 		if n.CrashLoop != nil {
 			n.CrashLoop.Failure = ""
 		}

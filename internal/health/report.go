@@ -145,6 +145,9 @@ type Node struct {
 
 	HeartbeatError string `json:"heartbeat_error,omitempty"` // of the latest call of its --heartbeat-url; hidden from tenants
 
+	Settings   []string `json:"setting_warnings,omitempty"` // as --check-config prints them; hidden from tenants
+	LostSocket string   `json:"lost_socket,omitempty"`      // a socket that it cannot create again, and why
+
 	CrashLoop *CrashLoop `json:"crash_loop,omitempty"`
 
 	Progress Progress `json:"progress,omitzero"`

@@ -64,6 +64,19 @@ func (r *Report) judgeHeartbeat(n *Node) {
 	}
 }
 
+func (r *Report) judgeSettings(n *Node) {
+	for _, warning := range n.Settings {
+		r.warn(CodeSetting, n, warning+".", "")
+	}
+}
+
+func (r *Report) judgeSocket(n *Node) {
+	if n.LostSocket != "" {
+		r.add(CodeSocket, n, n.Label()+" has lost the file of a unix socket, so nobody can connect there: "+n.LostSocket+".",
+			"Fix that cause, and keelson creates the socket within seconds. If systemd provides its directory, restart keelson.")
+	}
+}
+
 func (r *Report) judgeLazySync(n *Node) {
 	if n.LazyDegraded {
 		r.warn(CodeLazySync, n, "/dev/shm has run out of space, so --lazy-sync does not spare the disk.",

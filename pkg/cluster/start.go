@@ -99,9 +99,6 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 
 func (n *Node) loadCertificates(ctx context.Context) (err error) {
 	set := n.set
-	if set.makes && set.tls.TrustedCAFile != "" {
-		n.log.Warn("--peer-auto-tls makes a self-signed certificate, which nodes with --peer-trusted-ca-file refuse unless that file contains it: replace --peer-auto-tls with --peer-cert-file and --peer-key-file from that CA")
-	}
 	if set.makes {
 		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(n.dir, layout.Certificates, "peer"), set.listen, n.cfg.SelfSignedCertValidity); err != nil {
 			return durable.Explain(err, n.dir)

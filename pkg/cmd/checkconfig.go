@@ -3,7 +3,6 @@ package cmd
 import (
 	"errors"
 	"fmt"
-	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -11,13 +10,17 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -33,14 +36,18 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if candidate, _ := cmd.Flags().GetString(checkFlag); candidate == "" {
 		return config.Usagef("--%s is empty: name the file", checkFlag)
 	}
+	own := environ
 	flags := &cli.DataFlags{Config: c, Flags: cmd.Flags()}
 	service, environ, _ := flags.FindService(c.Server.Host, environ) // its current file may be invalid
 	if service != nil {
 		if err := cli.ExportVariables(service); err != nil {
 			return err
 		}
+		if err := addServiceFlags(cmd.Flags(), service, own); err != nil {
+			return err
+		}
 	}
-	if err := c.Load(cmd.Flags(), environ); err != nil {
+	if err := loadSettings(cmd, c, environ); err != nil {
 		return err
 	}
 	s := &c.Server
@@ -48,12 +55,41 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 		cli.CheckAddresses(s.Host, slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
 		checkSecrets(s), checkAccounts(s), checkAccess(cmd, c, service), checkSameData(cmd, c, environ))
 	if err != nil {
-		return config.Usagef("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
+		return c.Explain(err)
 	}
-	for _, warning := range c.Warnings {
+	for _, warning := range c.Judge() {
 		cli.Warnf(cmd, "%s", warning)
 	}
 	cli.Printf(cmd, "The configuration is valid.")
+	return nil
+}
+
+// loadSettings loads the settings of a server, and warns of secrets on its command line.
+func loadSettings(cmd *cobra.Command, c *config.Config, environ []string) error {
+	if drivers.HasSecret(c.Server.Datastore) {
+		c.Warnings = append(c.Warnings, cli.PasswordWarning(c.Server.Datastore))
+	}
+	if c.Server.HeartbeatURL != "" {
+		c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
+	}
+	return c.Load(cmd.Flags(), environ)
+}
+
+// addServiceFlags sets the flags of the service's command line that the user has not overridden. As variables
+// they would be judged differently, and a message would name the wrong source.
+func addServiceFlags(flags *pflag.FlagSet, service *installed.Service, environ []string) error {
+	var typed []string
+	flags.Visit(func(f *pflag.Flag) { typed = append(typed, f.Name) })
+	err := flags.ParseAll(config.Args(service.Args, flags), func(f *pflag.Flag, value string) error {
+		variable := config.EnvPrefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
+		if slices.Contains(typed, f.Name) || cli.LookupEnviron(environ, variable) != "" {
+			return nil
+		}
+		return flags.Set(f.Name, value)
+	})
+	if errors.As(err, new(*pflag.InvalidValueError)) { // an unknown flag may be that of a subcommand
+		return config.Usagef("the service's command line has %s", config.FlagError(err, service.Args, flags))
+	}
 	return nil
 }
 
@@ -74,7 +110,7 @@ func checkSecrets(s *embed.Config) error {
 	if s.Cluster.TokenFile == "" {
 		return nil
 	}
-	content, err := os.ReadFile(s.Cluster.TokenFile)
+	content, err := smallfile.Read(s.Cluster.TokenFile, smallfile.MaxText)
 	if err == nil {
 		_, err = jointoken.Parse(content)
 	}

@@ -38,13 +38,15 @@ func TestCheckConfig(t *testing.T) {
 	check(template+"snapshot-schedule: '@daily'\nsnapshot-dir: "+dir+"/new", 0, "is valid")
 	for line, want := range map[string]string{
 		"log-lvels: info":                         candidate + ", line 3",
+		"token-file: /dev/zero":                   "too large",
 		"max-txn-ops: many":                       candidate + ", line 3",
 		"lazy-sync: 1m":                           "cluster node",
 		"token-file: /missing":                    "/missing",
 		"unix-socket-group: unheard-of":           "unheard-of",
 		"listen-metrics-urls: http://192.0.2.9:1": "cannot listen",
 
-		"listen-metrics-urls: https://127.0.0.1:1\ncert-file: /missing\nkey-file: /missing": "/missing",
+		"listen-metrics-urls: https://127.0.0.1:1\ncert-file: /missing\nkey-file: /missing": candidate + ", line 4: cert-file",
+		"listen-metrics-urls: https://127.0.0.1:1\ncert-file: /dev/zero\nkey-file: /key":    "too large",
 	} {
 		check(template+line, 2, want)
 	}
@@ -88,4 +90,22 @@ func TestCheckConfigAsServiceUser(t *testing.T) {
 	testaid.Must(t, os.Chown(secret, 0, 4321))
 	testaid.Must(t, os.Chmod(secret, 0o640))
 	check("SupplementaryGroups=4321", node, 0, "is valid")
+}
+
+func TestCheckConfigJudgesServiceFlags(t *testing.T) {
+	dir := testaid.ShortDir(t)
+	file := dir + "/keelson.yaml"
+	testaid.Must(t, os.WriteFile(file, []byte("data-dir: "+dir), 0o600))
+	for flag, want := range map[string]string{
+		"--unix-socket-mode=432":                `the service's command line has --unix-socket-mode="432"`,
+		"--datastore=":                          "--datastore is empty",
+		"--heartbeat-url=https://example.com/a": "can see --heartbeat-url on the command line",
+	} {
+		t.Run(flag, func(t *testing.T) {
+			clitest.Install(t, map[string]string{clitest.Unit: "ExecStart=keelson --config-file=" + file + " " + flag})
+			if _, said, _ := clitest.Run(t, nil, "--check-config", file); !testaid.Shows(t, said, want) {
+				t.Errorf("want %q in: %s", want, said)
+			}
+		})
+	}
 }

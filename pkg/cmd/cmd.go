@@ -27,7 +27,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/datastore"
-	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -148,15 +147,8 @@ func newRoot(args, environ []string) *cobra.Command {
 			if showConfig {
 				return printConfig(cmd, c, environ)
 			}
-			typed, typedHeartbeat := cmd.Flags().Changed("datastore"), c.Server.HeartbeatURL != ""
-			if err := c.Load(cmd.Flags(), environ); err != nil {
+			if err := loadSettings(cmd, c, environ); err != nil {
 				return err
-			}
-			if typed && drivers.HasSecret(c.Server.Datastore) {
-				c.Warnings = append(c.Warnings, cli.PasswordWarning(c.Server.Datastore))
-			}
-			if typedHeartbeat {
-				c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
 			}
 			settings := &cli.DataFlags{Config: c, Flags: cmd.Flags()}
 			if err := refuseStrayServer(settings); err != nil {

@@ -13,11 +13,13 @@
 //  1. Add a field to Config in pkg/embed/config.go. The zero value means the default, which
 //     setDefaults fills in. If 0 must mean "off", translate it with zeroIsOff in this file.
 //  2. Refuse bad values in or next to resolveLimits. The error names the flag and says what
-//     to write.
+//     to write. A warning goes into pkg/embed/judge.go.
 //  3. Add a line to flags.go. If etcd has the flag, reduce its row in etcd.go to the name,
 //     and update docs/flags.md.
 //  4. Use the field in pkg/embed/serve.go or generation.go. Test a wrong value in this
 //     package, and the flag's effect in pkg/embed.
+//     TestLeftovers tries the flag with the leftovers of templates. If it names a directory for data, or if an
+//     empty value is harmless, add it to localPath or emptyMatters.
 //  5. Describe the flag on the page of its topic, and run make reference.
 //
 // If all nodes of a cluster should agree on the flag, add it to clusterspec.SharedSettings, or a node that joins lacks it.
@@ -36,6 +38,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,8 +93,9 @@ type Config struct {
 	groups  []Group
 	compat  *pflag.FlagSet // see compatFlags
 	gates   gatesValue
-	origins map[string]string // the variable or line of the file that set each flag
-	// Warnings are the non-fatal problems that Load found.
+	flags   *pflag.FlagSet    // those that Read was given
+	origins map[string]string // the variable or line of the file that set each flag, or left it empty
+	// Warnings are the non-fatal problems that Load found in the way the settings are written. Judge returns all warnings.
 	Warnings []string
 	// FromEtcd lists the ETCD_* variables that were used.
 	FromEtcd []string
@@ -127,8 +131,15 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 }
 
 // Load adds the environment and the file to the command line, which fs has parsed, and
-// validates the result.
+// validates the result. An error has been through Explain.
 func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
+	if err := c.load(fs, environ); err != nil {
+		return c.Explain(err)
+	}
+	return nil
+}
+
+func (c *Config) load(fs *pflag.FlagSet, environ []string) error {
 	if err := c.Read(fs, environ); err != nil {
 		return err
 	}
@@ -141,7 +152,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 			return Usagef("--%s cannot be 0: set a time, or remove the flag to use %s", name, fs.Lookup(name).DefValue)
 		}
 	}
-	c.warnEmpty(fs, environ)
+	c.warnUnencrypted()
 	c.warnSmallSizes(fs)
 	if err := c.applyEtcd(); err != nil {
 		return err
@@ -160,6 +171,7 @@ func (c *Config) Load(fs *pflag.FlagSet, environ []string) error {
 
 // Read is Load without validation.
 func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
+	c.flags = fs
 	env := readEnviron(environ, fs)
 	if !fs.Changed("config-file") {
 		c.ConfigFile = env.configFile()
@@ -177,32 +189,13 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 			return err
 		}
 	}
-	var errs []string
-	fs.VisitAll(func(f *pflag.Flag) {
-		if f.Changed || !isSetting(f.Name) {
-			return
-		}
-		if v, ok := env.lookup(f.Name); ok {
-			c.origins[f.Name] = v.name
-			if err := fs.Set(f.Name, v.value); err != nil {
-				errs = append(errs, fmt.Sprintf("%s=%q: %s", v.name, v.value, reason(err)))
-			}
-		} else if v, ok := file[f.Name]; ok {
-			c.origins[f.Name] = v.origin(c.ConfigFile, c.fileToRead(fs), f.Name)
-			if err := fs.Set(f.Name, v.text); err != nil {
-				errs = append(errs, fmt.Sprintf("%s: %q: %s", c.origins[f.Name], v.text, reason(err)))
-			}
-		}
-	})
-	if len(errs) > 0 {
-		return usageLines(errs)
+	if err := c.apply(fs, env, file); err != nil {
+		return err
+	}
+	if err := c.checkLeftovers(fs, environ); err != nil {
+		return err
 	}
 	c.findWaived(fs)
-	warnings, err := userpath.ExpandFlags(fs, environ)
-	if err != nil {
-		return usageLines(strings.Split(err.Error(), "\n"))
-	}
-	c.Warnings = append(c.Warnings, warnings...)
 	if err := c.applyPreset(fs); err != nil {
 		return err
 	}
@@ -210,19 +203,42 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	return c.ignoreNestedWALDir()
 }
 
-// warnEmpty warns of settings that an unset shell variable has probably emptied.
-func (c *Config) warnEmpty(fs *pflag.FlagSet, environ []string) {
-	empty := func(name string) bool { return fs.Changed(name) && fs.Lookup(name).Value.String() == "" }
-	if b := c.Server.Backup; empty("backup-encrypt-to") && b.Continuous+b.Schedule != "" && !slices.Contains(c.Server.Waived, "backup-encrypt-to") {
-		c.warnf("--backup-encrypt-to is empty, so backups are NOT encrypted: set it to a public key, or remove it")
-	} else if b.IdentityFile != "" && b.EncryptTo == "" && b.Continuous+b.Schedule != "" {
+// apply sets the flags that the command line has left to the environment and the file.
+func (c *Config) apply(fs *pflag.FlagSet, env *environment, file map[string]fileValue) error {
+	var errs []string
+	fs.VisitAll(func(f *pflag.Flag) {
+		if f.Changed || !isSetting(f.Name) {
+			return
+		}
+		variable, inEnviron := env.lookup(f.Name)
+		key, inFile := file[f.Name]
+		switch {
+		case inEnviron:
+			c.origins[f.Name] = variable.name
+			if err := fs.Set(f.Name, variable.value); err != nil {
+				errs = append(errs, fmt.Sprintf("%s=%q: %s", variable.name, variable.value, reason(err)))
+			}
+		case inFile && !key.unset:
+			c.origins[f.Name] = key.origin(f.Name)
+			if err := fs.Set(f.Name, key.text); err != nil {
+				errs = append(errs, fmt.Sprintf("%s: %q: %s", c.origins[f.Name], key.text, reason(err)))
+			}
+		case inFile:
+			c.origins[f.Name] = key.origin(f.Name)
+		case env.empty[f.Name].name != "":
+			c.origins[f.Name] = env.empty[f.Name].name
+		}
+	})
+	if len(errs) > 0 {
+		return usageLines(errs)
+	}
+	return nil
+}
+
+// warnUnencrypted warns of a private key that the operator may expect to encrypt.
+func (c *Config) warnUnencrypted() {
+	if b := c.Server.Backup; b.IdentityFile != "" && b.EncryptTo == "" && b.Continuous+b.Schedule != "" {
 		c.warnf("--backup-identity-file only decrypts, so new backups are NOT encrypted: set --backup-encrypt-to to its public key")
-	}
-	if empty("datastore") && c.origins["datastore"] == "" {
-		c.warnf("--datastore is empty, so keelson uses SQLite in --data-dir, even if KEELSON_DATASTORE is set: give the flag a value, or remove it")
-	}
-	if !fs.Changed("datastore") && slices.Contains(environ, envName("datastore")+"=") {
-		c.warnf("KEELSON_DATASTORE is empty, so keelson uses SQLite in --data-dir: give the variable a value, or remove it")
 	}
 }
 
@@ -255,13 +271,8 @@ func reason(err error) string {
 	if !ok || invalid.Unwrap() == nil {
 		return err.Error()
 	}
-	switch invalid.GetFlag().Value.Type() {
-	case "int64", "uint", "uint32", "uint64", "int":
-		if errors.As(err, new(*strconv.NumError)) {
-			return "not a whole number in range"
-		}
-	case "bool":
-		return "not true or false"
+	if strings.Contains(invalid.GetFlag().Value.Type(), "int") && errors.As(err, new(*strconv.NumError)) {
+		return "not a whole number in range"
 	}
 	return invalid.Unwrap().Error()
 }
@@ -318,16 +329,21 @@ func helpHint(fs *pflag.FlagSet) string {
 	return "keelson --help-all lists the flags"
 }
 
+// waivable returns the values of the settings that none turns off.
+func (c *Config) waivable() map[protection.Setting]*string {
+	b := &c.Server.Backup
+	return map[protection.Setting]*string{
+		protection.Snapshots: &b.Schedule, protection.Continuous: &b.Continuous, protection.Encryption: &b.EncryptTo,
+	}
+}
+
 // findWaived notes the backup settings that the operator has given up. An empty value does not count:
 // it may come from an unset variable.
 func (c *Config) findWaived(fs *pflag.FlagSet) {
-	b := &c.Server.Backup
-	for _, s := range []struct {
-		name  protection.Setting
-		value *string
-	}{{protection.Snapshots, &b.Schedule}, {protection.Continuous, &b.Continuous}, {protection.Encryption, &b.EncryptTo}} {
-		if strings.EqualFold(strings.TrimSpace(*s.value), protection.None) {
-			*s.value, c.Server.Waived = "", append(c.Server.Waived, string(s.name))
+	values := c.waivable()
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if strings.EqualFold(*values[name], protection.None) {
+			*values[name], c.Server.Waived = "", append(c.Server.Waived, string(name))
 		}
 	}
 	for _, name := range []protection.Setting{protection.SnapshotRetention, protection.ContinuousRetention} {

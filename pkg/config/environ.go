@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -38,6 +39,7 @@ type variable struct{ name, value string }
 // environment holds the relevant variables by flag name.
 type environment struct {
 	own, etcd map[string]variable
+	empty     map[string]variable // these count as unset
 }
 
 // lookup returns the variable that takes precedence for a flag.
@@ -65,16 +67,21 @@ func addVariable(to map[string]variable, suffix string, v variable, fs *pflag.Fl
 
 // readEnviron collects the relevant variables. As in etcd, an empty one counts as unset.
 func readEnviron(environ []string, fs *pflag.FlagSet) *environment {
-	env := &environment{own: map[string]variable{}, etcd: map[string]variable{}}
+	env := &environment{own: map[string]variable{}, etcd: map[string]variable{}, empty: map[string]variable{}}
 	for _, pair := range environ {
 		name, value, _ := strings.Cut(pair, "=")
 		own, ownFound := strings.CutPrefix(pair, EnvPrefix)
 		etcd, etcdFound := strings.CutPrefix(pair, EtcdEnvPrefix)
 		switch {
-		case value == "" || kubeVariable.MatchString(own) && ownFound || kubeVariable.MatchString(etcd) && etcdFound:
+		case kubeVariable.MatchString(own) && ownFound || kubeVariable.MatchString(etcd) && etcdFound:
+		case ownFound && value == "":
+			addVariable(env.empty, strings.TrimPrefix(name, EnvPrefix), variable{name: name}, fs)
 		case ownFound:
 			addVariable(env.own, strings.TrimPrefix(name, EnvPrefix), variable{name, value}, fs)
-		case etcdFound && !slices.Contains(nonFlagVariables, name):
+		case !etcdFound || slices.Contains(nonFlagVariables, name):
+		case value == "":
+			addVariable(env.empty, strings.TrimPrefix(name, EtcdEnvPrefix), variable{name: name}, fs)
+		default:
 			addVariable(env.etcd, strings.TrimPrefix(name, EtcdEnvPrefix), variable{name, value}, fs)
 		}
 	}
@@ -98,6 +105,9 @@ func (c *Config) checkEnviron(fs *pflag.FlagSet, env *environment) {
 			c.warnf("%s is not known; did you mean %s?", v.name, envName(near))
 		}
 	}
+	maps.DeleteFunc(env.empty, func(flag string, v variable) bool {
+		return strings.HasPrefix(v.name, EtcdEnvPrefix) && (c.ConfigFile != "" || !isEtcdFlag(flag))
+	})
 	for flag, v := range env.etcd {
 		given := fs.Lookup(flag)
 		if c.ConfigFile != "" && flag != "config-file" {

@@ -19,7 +19,9 @@ func TestEtcdVariables(t *testing.T) {
 		from          []string
 	}{
 		{"alone", nil, []string{"ETCD_NAME=etcd"}, "etcd", nil, []string{"ETCD_NAME"}},
-		{"empty", nil, []string{"ETCD_NAME="}, "default", nil, nil},
+		{"empty", []string{"--data-dir=/d"}, []string{"ETCD_NAME="}, "default", nil, nil},
+		{"empty, and the directory's name", nil, []string{"ETCD_NAME="}, "default",
+			[]string{"ETCD_NAME is empty, so its default applies: give it a value, or remove it"}, nil},
 		{"beside its own", nil, []string{"ETCD_NAME=etcd", "KEELSON_NAME=own"}, "own",
 			[]string{"ETCD_NAME is ignored, because KEELSON_NAME is set: remove one of them"}, nil},
 		{"beside the same", nil, []string{"ETCD_NAME=x", "KEELSON_NAME=x"}, "x", nil, nil},

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -10,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-
-	"github.com/keelson-io/keelson/internal/base/units"
 )
 
 // support says how keelson treats one of etcd's flags.
@@ -201,7 +198,7 @@ func compatFlags() *pflag.FlagSet {
 		}
 		fs.Lookup(f.name).Hidden = true
 	}
-	units.AllowInFlags(fs)
+	allowSpellings(fs)
 	return fs
 }
 
@@ -210,10 +207,6 @@ type compatValue struct{ text, kind string }
 
 func (v *compatValue) Set(text string) (err error) {
 	switch v.kind {
-	case "bool":
-		var on bool
-		on, err = strconv.ParseBool(text)
-		text = strconv.FormatBool(on)
 	case "int":
 		_, err = strconv.Atoi(text)
 	case "uint", "uint64":
@@ -237,7 +230,7 @@ func (c *Config) applyEtcd() error {
 		switch value := f.Value.String(); {
 		case !f.Changed || value == row.defValue || value == "":
 		case row.support == rejected && !c.isRedundant(f.Name, value):
-			wrong = append(wrong, fmt.Sprintf("%s is not supported: %s", cmp.Or(c.origins[f.Name], "--"+f.Name), row.reason))
+			wrong = append(wrong, fmt.Sprintf("%s is not supported: %s", c.label(f.Name), row.reason))
 		default:
 			c.Idle = append(c.Idle, f.Name)
 		}
@@ -320,7 +313,7 @@ func (g gatesValue) Set(text string) error {
 		if _, known := gates[name]; !known {
 			return fmt.Errorf("etcd has no feature gate %q", name)
 		}
-		on, err := strconv.ParseBool(strings.TrimSpace(value))
+		on, err := parseBool(value)
 		if err != nil {
 			return errors.New("write Name=true or Name=false, with commas")
 		}

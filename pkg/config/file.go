@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,22 +17,23 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/settings/yamlfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
-// fileValue is a value from the file, in the syntax of its flag.
+// fileValue is a value from a file, in the syntax of its flag.
 type fileValue struct {
-	text string
-	line int // 0 for a generated setting
+	text  string
+	path  string
+	line  int
+	unset bool // the key has no value
 }
 
-// origin says where the value of the flag called name is written. path is the file that was read.
-func (v fileValue) origin(configFile, path, name string) string {
-	if v.line == 0 {
-		return generated.Path(configFile) + ": " + name
-	}
-	return fmt.Sprintf("%s, line %d: %s", path, v.line, name)
+// origin says where the value of the flag called name is written.
+func (v fileValue) origin(name string) string {
+	return fmt.Sprintf("%s, line %d: %s", v.path, v.line, name)
 }
 
 // fileToRead returns the configuration file, or the candidate for it that keelson --check-config names.
@@ -48,7 +47,7 @@ func (c *Config) fileToRead(fs *pflag.FlagSet) string {
 // readFile reads a file together with the generated and inherited settings of the configuration file.
 // dataDir is that of a flag or a variable, if there is one.
 func (c *Config) readFile(path string, fs *pflag.FlagSet, dataDir string) (map[string]fileValue, error) {
-	content, err := os.ReadFile(path)
+	content, err := yamlfile.Read(path)
 	if err != nil {
 		return nil, Usagef("--config-file: %s", err)
 	}
@@ -60,45 +59,47 @@ func (c *Config) readFile(path string, fs *pflag.FlagSet, dataDir string) (map[s
 	if err != nil {
 		return nil, Usagef("%s", err)
 	}
-	overrides := settings.InEffect(content)
-	inherited, err := settings.Inherited(filepath.Join(cmp.Or(dataDir, own["data-dir"].text), layout.Inherited), content)
+	inheritedPath := filepath.Join(cmp.Or(dataDir, own["data-dir"].text), layout.Inherited)
+	inherited, err := settings.Inherited(inheritedPath, content)
 	if err != nil {
 		return nil, Usagef("%s", err)
 	}
-	maps.Copy(overrides, inherited)
 	values := map[string]fileValue{}
 	maps.Copy(values, own)
-	for name, text := range overrides {
+	if err := override(values, settings.InEffect(content), generated.Path(c.ConfigFile), fs); err != nil {
+		return nil, err
+	}
+	return values, override(values, inherited, inheritedPath, fs)
+}
+
+// override applies the settings that keelson has stored in the file at path.
+func override(values map[string]fileValue, stored map[string]string, path string, fs *pflag.FlagSet) error {
+	for name, text := range stored {
 		switch {
 		case text == "":
 			delete(values, name)
 		case fs.Lookup(name) == nil:
-			return nil, Usagef("%s: %s", generated.Path(c.ConfigFile), unknownKey(name, fs))
+			return Usagef("%s, line %d: %s", path, generated.Line(path, name), unknownKey(name, fs))
 		default:
-			values[name] = fileValue{text: text}
+			values[name] = fileValue{text: text, path: path, line: generated.Line(path, name)}
 		}
 	}
-	return values, nil
+	return nil
 }
 
 // parseFile parses a YAML or JSON mapping from flag names to values. A list may be a sequence
-// or comma-separated text. All errors are reported together.
+// or comma-separated text. Errors are reported together.
 func (c *Config) parseFile(path string, content []byte, fs *pflag.FlagSet) (map[string]fileValue, error) {
-	var doc yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(content))
-	if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
-		return nil, nil // nothing but comments
-	} else if err != nil {
-		return nil, Usagef("%s: %s", path, explainSyntaxError(content, err))
+	root, err := yamlfile.Parse(content)
+	if errors.Is(err, yamlfile.ErrSyntax) {
+		err = explainSyntaxError(content, err)
 	}
-	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, Usagef("%s: write one YAML document, not several", path)
-	}
-	root := doc.Content[0]
-	if isNull(root) {
+	switch {
+	case err != nil:
+		return nil, Usagef("%s: %s", path, err)
+	case root == nil || isNull(root):
 		return nil, nil
-	}
-	if root.Kind != yaml.MappingNode {
+	case root.Kind != yaml.MappingNode:
 		return nil, Usagef("%s, line %d: write a mapping such as \"data-dir: /var/lib/keelson\"", path, root.Line)
 	}
 	f := &fileParser{path: path, fs: fs, values: make(map[string]fileValue)}
@@ -109,6 +110,9 @@ func (c *Config) parseFile(path string, content []byte, fs *pflag.FlagSet) (map[
 	}
 	return f.values, nil
 }
+
+// maxFileErrors ends the reading of a file that is probably no settings file at all.
+const maxFileErrors = 50
 
 // fileParser collects the values and errors of a configuration file.
 type fileParser struct {
@@ -137,13 +141,13 @@ var sections = map[string]map[string]string{
 	"discovery-config": {"token": "discovery-token", "endpoints": "discovery-endpoints"},
 }
 
-// read parses the top-level mapping. As in etcd, a key without a value counts as unset.
+// read parses the top-level mapping.
 func (f *fileParser) read(mapping *yaml.Node) {
-	for i := 0; i+1 < len(mapping.Content); i += 2 {
+	for i := 0; i+1 < len(mapping.Content) && len(f.errs) < maxFileErrors; i += 2 {
 		key, value := mapping.Content[i], resolved(mapping.Content[i+1])
 		keys, section := sections[key.Value]
 		switch {
-		case isNull(value) && (section || f.known(key.Value)):
+		case isNull(value) && section:
 		case section && value.Kind != yaml.MappingNode:
 			f.addError(key, fmt.Errorf("%s takes a mapping, such as {cert-file: server.crt}", key.Value))
 		case section:
@@ -157,13 +161,13 @@ func (f *fileParser) read(mapping *yaml.Node) {
 func (f *fileParser) readSection(section string, keys map[string]string, mapping *yaml.Node) {
 	var formerCA fileValue
 	caFlag := keys["trusted-ca-file"]
-	for i := 0; i+1 < len(mapping.Content); i += 2 {
+	for i := 0; i+1 < len(mapping.Content) && len(f.errs) < maxFileErrors; i += 2 {
 		key, value := mapping.Content[i], resolved(mapping.Content[i+1])
 		current := strings.TrimPrefix(key.Value, "peer-")
 		switch flag, known := keys[key.Value]; {
-		case isNull(value):
+		case isNull(value) && !known:
 		case key.Value == "ca-file" && caFlag != "" && value.Kind == yaml.ScalarNode:
-			formerCA = fileValue{value.Value, key.Line}
+			formerCA = fileValue{text: value.Value, path: f.path, line: key.Line}
 		case !known && keys[current] == key.Value: // a mistake in etcd's former sample file, which guides still copy
 			f.warnings = append(f.warnings, fmt.Sprintf("%s, line %d: %s is ignored in %s, as it is by etcd: to use it, rename it to %s", f.path, key.Line, key.Value, section, current))
 		case !known:
@@ -177,16 +181,31 @@ func (f *fileParser) readSection(section string, keys map[string]string, mapping
 	}
 }
 
-// set records the value of the flag called name.
+// set records the value of the flag called name. As in etcd, a key without a value leaves the flag unset.
 func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 	if !f.known(name) {
 		f.addError(key, unknownKey(name, f.fs))
 		return
 	}
 	flag, _ := currentFlag(name, "", f.fs)
-	text, err := fileSetting(name, value, f.fs.Lookup(flag).Value.Type())
+	previous, found := f.values[flag]
+	if isNull(value) {
+		if !found {
+			f.values[flag] = fileValue{path: f.path, line: key.Line, unset: true}
+		}
+		return
+	}
+	kind := f.fs.Lookup(flag).Value.Type()
+	text, err := fileSetting(name, value, kind)
+	switch n, isNumber := fileNumber(value); {
+	case !isNumber:
+	case kind == "duration" && n != 0:
+		text, err = f.nanoseconds(key, flag, n)
+	case isEtcdFlag(flag) && kind != "string" && kind != listType:
+		text = strconv.FormatInt(n, 10)
+	}
 	_, text = currentFlag(name, text, f.fs)
-	previous, twice := f.values[flag]
+	twice := found && !previous.unset
 	if twice && flag == gatesFlag {
 		text = previous.text + "," + text
 	} else if err == nil && twice && text != previous.text { // a setup script may have run twice
@@ -196,7 +215,34 @@ func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 		f.addError(key, err)
 		return
 	}
-	f.values[flag] = fileValue{text, key.Line}
+	f.values[flag] = fileValue{text: text, path: f.path, line: key.Line}
+}
+
+// fileNumber returns the whole number that a node has without quotes. As for etcd, 1000.0 is one.
+func fileNumber(value *yaml.Node) (n int64, ok bool) {
+	if value.Tag != "!!int" && value.Tag != "!!float" {
+		return 0, false
+	}
+	return units.ParseInt(strings.TrimSuffix(value.Value, ".0"))
+}
+
+// nanoseconds converts a duration without a unit. In etcd's settings it is nanoseconds. In keelson's own it
+// counts as that only if it cannot be a plausible number of seconds or milliseconds.
+func (f *fileParser) nanoseconds(key *yaml.Node, flag string, n int64) (string, error) {
+	const shortestRetention = 10 * time.Minute // as milliseconds, the same number is 19 years
+	d := time.Duration(n)
+	tooShort := strings.HasSuffix(flag, "-retention") && d < shortestRetention
+	switch {
+	case isEtcdFlag(flag) && d >= time.Millisecond:
+	case isEtcdFlag(flag):
+		return "", fmt.Errorf("%s: a number without a unit is nanoseconds, as in etcd: write %ds if seconds are meant", flag, n)
+	case n < 0 || tooShort || d%time.Millisecond != 0:
+		return "", fmt.Errorf("%s: the number has no unit: write %ds if seconds are meant, or a time such as 10m or 30d", flag, n)
+	default:
+		f.warnings = append(f.warnings, fmt.Sprintf("%s, line %d: %s has no unit, and counts as nanoseconds: write %s if that is meant",
+			f.path, key.Line, flag, d))
+	}
+	return d.String(), nil
 }
 
 func (f *fileParser) known(name string) bool {
@@ -249,10 +295,15 @@ var plainSetting = regexp.MustCompile(`(?m)^ *([\w-]+): +([^\s"'\[{#][^\r\n]*)`)
 // findUnquoted returns an error for the value that causes err because YAML takes a part
 // of it for syntax, as in @daily and */15 * * * *. It returns nil if there is none.
 func findUnquoted(content []byte, err error) error {
-	for _, at := range plainSetting.FindAllSubmatchIndex(content, -1) {
+	const maxSettings = 500 // more than there are
+	tries := 3              // each parses the whole file
+	for _, at := range plainSetting.FindAllSubmatchIndex(content, maxSettings) {
+		if tries == 0 || yaml.Unmarshal(content[at[0]:at[1]], new(yaml.Node)) == nil {
+			continue
+		}
+		tries--
 		quoted := slices.Concat(content[:at[4]], []byte(`""`), content[at[5]:])
-		alone := yaml.Unmarshal(content[at[0]:at[1]], new(yaml.Node))
-		if after := yaml.Unmarshal(quoted, new(yaml.Node)); alone != nil && (after == nil || after.Error() != err.Error()) {
+		if after := yaml.Unmarshal(quoted, new(yaml.Node)); after == nil || after.Error() != err.Error() {
 			line := 1 + bytes.Count(content[:at[0]], []byte("\n"))
 			return fmt.Errorf("line %d: put the value of %s in quotes: YAML takes a leading @, * or %%, and a colon before a space, for its own syntax", line, content[at[2]:at[3]])
 		}
@@ -264,12 +315,6 @@ func findUnquoted(content []byte, err error) error {
 func fileSetting(name string, value *yaml.Node, kind string) (string, error) {
 	switch value.Kind {
 	case yaml.ScalarNode:
-		if nanoseconds, err := strconv.ParseInt(value.Value, 10, 64); kind == "duration" && err == nil && value.Tag == "!!int" {
-			if nanoseconds != 0 && nanoseconds < int64(time.Millisecond) {
-				return "", fmt.Errorf("%s: a number without a unit is nanoseconds, as in etcd: write %ss if seconds are meant", name, value.Value)
-			}
-			return time.Duration(nanoseconds).String(), nil
-		}
 		return value.Value, nil
 	case yaml.SequenceNode:
 		if kind != listType {
@@ -284,7 +329,7 @@ func fileSetting(name string, value *yaml.Node, kind string) (string, error) {
 		}
 		return strings.Join(items, ","), nil
 	}
-	return "", fmt.Errorf("%s takes a value or a list of values, not a mapping", name)
+	return "", fmt.Errorf("%s takes a value or a list of values, not a mapping or an unexpanded {{ variable }}", name)
 }
 
 func unknownKey(name string, fs *pflag.FlagSet) error {

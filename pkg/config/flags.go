@@ -1,17 +1,8 @@
 package config
 
 import (
-	"encoding/csv"
-	"errors"
-	"io/fs"
-	"math"
-	"strconv"
-	"strings"
-	"time"
-
 	"github.com/spf13/pflag"
 
-	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -30,7 +21,7 @@ func (c *Config) defineFlags() {
 	c.continuousFlags(c.group("Continuous backup and encryption"))
 	c.diagnosticFlags(c.group("Logging and diagnostics"))
 	for _, g := range c.groups {
-		units.AllowInFlags(g.Flags)
+		allowSpellings(g.Flags)
 	}
 }
 
@@ -201,147 +192,4 @@ func (c *Config) diagnosticFlags(f *pflag.FlagSet) {
 	f.StringVar(&t.ServiceName, "distributed-tracing-service-name", t.ServiceName, "`name` of the service in traces; use the same name on all servers")
 	f.StringVar(&t.InstanceID, "distributed-tracing-instance-id", "", "unique `name` of this server in traces (default none)")
 	f.IntVar(&t.SamplingRate, "distributed-tracing-sampling-rate", 0, "`number` of requests per million to trace; a request is always traced if its client, such as kube-apiserver, is tracing it")
-}
-
-// listType is the pflag type of a list, which in a file may be a YAML list.
-const listType = "list"
-
-// keysValue is a list that grows when its flag is repeated, like the recipients of the age tool:
-// a dropped key would be noticed only at a restore. An empty value clears it.
-type keysValue string
-
-func (k *keysValue) Set(text string) error {
-	if *k != "" && text != "" {
-		text = string(*k) + "," + text
-	}
-	*k = keysValue(text)
-	return nil
-}
-
-func (k *keysValue) String() string { return string(*k) }
-func (*keysValue) Type() string     { return listType }
-
-// listValue is a list written with commas. A later value replaces an earlier
-// one, also on the command line, as in etcd.
-type listValue []string
-
-func listVar(f *pflag.FlagSet, p *[]string, name, usage string) {
-	f.Var((*listValue)(p), name, usage)
-}
-
-func (l *listValue) Set(text string) error {
-	if text == "" { // as etcd takes it: not set
-		*l = nil
-		return nil
-	}
-	items, err := csv.NewReader(strings.NewReader(text)).Read()
-	if err != nil {
-		return errors.New("write a comma-separated list")
-	}
-	for i := range items {
-		items[i] = strings.TrimSpace(items[i])
-	}
-	*l = items
-	return nil
-}
-
-func (l *listValue) Type() string   { return listType }
-func (l *listValue) String() string { return strings.Join(*l, ",") }
-
-// millisecondsValue is a duration that is written as a number of milliseconds.
-type millisecondsValue time.Duration
-
-func (m *millisecondsValue) Set(text string) error {
-	n, err := countOf(time.Millisecond, text)
-	if err != nil || n == 0 || n > math.MaxInt32 {
-		return errors.New("write a number of milliseconds, such as 100")
-	}
-	*m = millisecondsValue(time.Duration(n) * time.Millisecond)
-	return nil
-}
-
-func (m *millisecondsValue) Type() string { return "ms" }
-
-func (m *millisecondsValue) String() string {
-	return strconv.FormatInt(time.Duration(*m).Milliseconds(), 10)
-}
-
-// secondsValue is a number of seconds.
-type secondsValue uint
-
-func (s *secondsValue) Set(text string) error {
-	n, err := countOf(time.Second, text)
-	if err != nil || n > math.MaxUint {
-		return errors.New("write a number of seconds, such as 300")
-	}
-	*s = secondsValue(n)
-	return nil
-}
-
-func (s *secondsValue) Type() string   { return "uint" }
-func (s *secondsValue) String() string { return strconv.FormatUint(uint64(*s), 10) }
-
-// countOf parses a number of units, or a duration that is a whole number of them.
-func countOf(unit time.Duration, text string) (uint64, error) {
-	if d, err := units.ParseDuration(text); err == nil && d >= 0 && d%unit == 0 {
-		return uint64(d / unit), nil
-	}
-	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return n, nil
-	}
-	return strconv.ParseUint(text, 0, 64)
-}
-
-// invertedBool is a bool that stores the negation of its flag.
-type invertedBool bool
-
-func (n *invertedBool) Set(text string) error {
-	yes, err := strconv.ParseBool(text)
-	*n = invertedBool(!yes)
-	return err
-}
-
-func (n *invertedBool) Type() string { return "bool" }
-
-func (n *invertedBool) String() string { return strconv.FormatBool(!bool(*n)) }
-
-// modeValue is permissions in octal.
-type modeValue fs.FileMode
-
-func (m *modeValue) Set(text string) error {
-	n, err := strconv.ParseUint(strings.TrimPrefix(text, "0o"), 8, 32)
-	if err != nil || n == 0 || n > 0o777 {
-		return errors.New("write permissions in octal, such as 0660")
-	}
-	*m = modeValue(n)
-	return nil
-}
-
-func (m *modeValue) Type() string { return "mode" }
-
-func (m *modeValue) String() string {
-	if *m == 0 {
-		return ""
-	}
-	return "0" + strconv.FormatUint(uint64(*m), 8)
-}
-
-// metricsValue is true for "extensive".
-type metricsValue bool
-
-func (m *metricsValue) Set(text string) error {
-	if text != "basic" && text != "extensive" {
-		return errors.New("use basic or extensive")
-	}
-	*m = text == "extensive"
-	return nil
-}
-
-func (m *metricsValue) Type() string { return "metrics" }
-
-func (m *metricsValue) String() string {
-	if *m {
-		return "extensive"
-	}
-	return "basic"
 }

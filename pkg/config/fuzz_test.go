@@ -52,6 +52,8 @@ func FuzzConfigFile(f *testing.F) {
 		"a: &a x\nname: *a\n", "name: &x [*x]\n", `{"quota-backend-bytes": 1, "log-level": "debug", "enable-pprof": true}`,
 		"peer-x: 1\nexperimental-y: 2\nnames: 3\n", "log-outputs: [stderr, /l]\nunix-socket-mode: 0o660\nmetrics: extensive\n",
 		"grpc-keepalive-interval: 0s\ndrain-timeout: 1h\n", "? [a]\n: b\n", "\xff\xfe",
+		"enable-pprof: yes\nsnapshot-count: 1e+06\nmax-txn-ops: 1000.0\n", "history-retention: 2592000\nunix-socket-mode: 432\n",
+		"datastore:\nname: |\n  a\nmachine-name: <no value>\ncors: '{{ a }}'\n", "lazy-sync: 60000000000\n",
 	} {
 		f.Add([]byte(seed))
 	}
@@ -73,7 +75,9 @@ func FuzzConfigFile(f *testing.F) {
 		}
 		var args []string
 		for name, value := range settings {
-			args = append(args, "--"+name+"="+value.text)
+			if !value.unset {
+				args = append(args, "--"+name+"="+value.text)
+			}
 		}
 		checkSame(t, c, args, nil)
 	})

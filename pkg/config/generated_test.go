@@ -2,10 +2,12 @@ package config
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -33,6 +35,19 @@ func TestTheLaterChangeWins(t *testing.T) {
 		}
 		if hosts := strings.Join(got.Server.HostWhitelist, ","); hosts != c.want || got.Server.MaxTxnOps != 7 {
 			t.Errorf("%s: got %q and %d, want %q and 7", c.name, hosts, got.Server.MaxTxnOps, c.want)
+		}
+	}
+}
+
+func TestErrorsNameTheInheritedFile(t *testing.T) {
+	dir := t.TempDir()
+	file, inherited := writeFile(t, "data-dir: "+dir), filepath.Join(dir, layout.Inherited)
+	testaid.Must(t, generated.Set(file, [][2]string{{generated.InheritKey, ""}}))
+	for _, value := range []string{"soon", "-1h"} { // one cannot be parsed, and the other is refused afterwards
+		testaid.Must(t, generated.SetIn(inherited, file, [][2]string{{"history-retention", value}}))
+		_, err := parse([]string{"--config-file=" + file}, nil)
+		if err == nil || !strings.Contains(err.Error(), inherited+", line 2: history-retention") {
+			t.Errorf("%s: %v", value, err)
 		}
 	}
 }

@@ -41,6 +41,9 @@ func TestInstallations(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, warning := range c.Warnings {
+				if strings.Contains(warning, " is empty") && filepath.Base(installation) != "etcd-conf-sample" { // which names no data-dir
+					t.Error(warning)
+				}
 				t.Log(warning)
 			}
 		})

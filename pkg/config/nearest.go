@@ -6,9 +6,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// maxNameLength is longer than any flag. It bounds the time that Nearest takes.
+const maxNameLength = 100
+
 // Nearest returns the flag that name most likely misspells, or "". It prefers the smallest
 // edit distance, and falls back to a prefix match, as for data-directory.
 func Nearest(name string, fs *pflag.FlagSet) string {
+	if len(name) > maxNameLength {
+		return ""
+	}
 	best, bestDistance := "", max(2, len(name)/4)+1
 	fs.VisitAll(func(f *pflag.Flag) {
 		if d := editDistance(name, f.Name); d < bestDistance {

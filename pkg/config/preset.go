@@ -18,6 +18,7 @@ func (c *Config) applyPreset(fs *pflag.FlagSet) (err error) {
 	}
 	fill := func(name, value string) {
 		if !fs.Changed(name) {
+			c.origins[name] = c.label("preset")
 			err = errors.Join(err, fs.Set(name, value))
 		}
 	}

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,9 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestEveryDurationAndSizeTakesUnits(t *testing.T) {
@@ -94,6 +98,128 @@ func TestPaths(t *testing.T) {
 		}
 		if c, err := dataDir(value); err != nil || c.Server.DataDir != value || len(c.Warnings) != 1 {
 			t.Errorf("%s exists: %+v, %v", value, c, err)
+		}
+	}
+}
+
+// TestSpellings reads each value as a flag, a variable and a key. want is the flag's value, or a part of the refusal.
+func TestSpellings(t *testing.T) {
+	for _, tt := range []struct{ name, text, want string }{
+		{"enable-pprof", "yes", "true"}, {"enable-pprof", "On", "true"}, {"enable-grpc-gateway", "off", "false"},
+		{"strict-reconfig-check", "N", "false"}, {"enable-v2", "no", "false"}, {"enable-pprof", "True", "true"},
+		{"feature-gates", "PriorityRequest=yes", "PriorityRequest=true"},
+		{"snapshot-count", "1e+06", "1000000"}, {"max-wals", "1e+06", "1000000"}, {"election-timeout", "5e+03", "5000"},
+		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "010", "10"}, {"max-txn-ops", "1.5e+00", "not a whole number"},
+		{"unix-socket-mode", "0660", "0660"}, {"unix-socket-mode", "660", "0660"}, {"unix-socket-mode", "0o640", "0640"},
+		{"unix-socket-mode", "600", "0600"}, {"unix-socket-mode", "440", "0440"},
+		{"unix-socket-mode", "432", `such as "0660"`}, {"unix-socket-mode", "416", `such as "0640"`},
+		{"unix-socket-mode", "384", `such as "0600"`}, {"unix-socket-mode", "504", `such as "0770"`},
+		{"history-retention", "0", "0s"}, {"history-retention", "2592000s", "720h0m0s"},
+		{"history-retention", "2592000", "2592000s if seconds are meant"}, {"history-retention", "2.592e+06", "2592000s if"},
+		{"history-retention", "2592000000", "if seconds are meant"}, {"history-retention", "1000000000", "if seconds are meant"},
+		{"history-retention", "0.0", "write it with a unit"}, {"lazy-sync", "3600000", "if seconds are meant"},
+	} {
+		for _, from := range sources(t) {
+			got, ok := from.load(profile{}, tt.name, tt.text, (*Config).Read)
+			if !ok {
+				continue
+			}
+			if got.err != nil && !strings.Contains(got.err.Error(), tt.want) || got.err == nil && got.value != tt.want {
+				t.Errorf("%s %s from %s: %q, %v; want %s", tt.name, tt.text, from.name, got.value, got.err, tt.want)
+			}
+		}
+	}
+}
+
+func TestNumbersOnlyInFiles(t *testing.T) {
+	for line, want := range map[string]string{
+		"watch-progress-notify-interval: 5e+09": "5s", "corrupt-check-time: 1000000": "1ms", "snapshot-count: 1000.0": "1000",
+		"history-retention: 86400000000000": "24h0m0s", "continuous-backup-interval: 500000000": "500ms",
+	} {
+		name, text, _ := strings.Cut(line, ": ")
+		got, _ := fileSource(t).load(profile{}, name, text, (*Config).Read)
+		if got.err != nil || got.value != want || (len(got.config.Warnings) == 0) != isEtcdFlag(name) {
+			t.Errorf("%s: %q, %v, %q", line, got.value, got.err, got.config.Warnings)
+		}
+	}
+}
+
+func TestRefusalNamesSourcesAndWarnings(t *testing.T) {
+	file := writeFile(t, "listen-peer-urls: https://127.0.0.1:1\n"+
+		"peer-transport-security:\n  peer-trusted-ca-file: a\n  client-cert-auth: true\n")
+	for _, tt := range []struct{ arg, variable, want string }{
+		{"--config-file=" + file, "", file + ", line 4: peer-client-cert-auth"},
+		{"--config-file=" + file, "", "warning: " + file + ", line 3: peer-trusted-ca-file is ignored"},
+		{"--name=a", "ETCD_LOG_LEVEL=loud", "comes from ETCD_LOG_LEVEL"},
+		{"--name=a", "KEELSON_LISTEN_CLIENT_URLS=http://example.com:1", "comes from KEELSON_LISTEN_CLIENT_URLS"},
+		{"--datastore=memory", "KEELSON_PRESET=kubernetes", "comes from KEELSON_PRESET"},
+	} {
+		if _, err := parse([]string{tt.arg}, []string{tt.variable}); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s %s: %v; want %q", tt.arg, tt.variable, err, tt.want)
+		}
+	}
+}
+
+func TestLimitsOfFiles(t *testing.T) {
+	aliases := "a0: &a0 [x, x]\n"
+	for i := range 40 {
+		aliases += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+	}
+	for what, tt := range map[string]struct{ content, want string }{
+		"size":    {"name: " + strings.Repeat("a", 1<<20), "the limit is 1 MiB"},
+		"keys":    {strings.Repeat("name: a\n", 8000), "the limit is 10000 keys"},
+		"nesting": {"name: " + strings.Repeat("[", 20) + strings.Repeat("]", 20), "the limit is 16 levels"},
+		"cycle":   {"name: &x [*x]", "the limit is 16 levels"},
+		"aliases": {aliases, "the limit is"},
+		"copies":  {"name: &x " + strings.Repeat("a", 1<<19) + "\ncors: [*x, *x, *x]", "with 1 MiB together"},
+		"syntax":  {strings.Repeat("name: a\n", 8000) + "x: [", "yaml: "},
+	} {
+		own, other := writeFile(t, tt.content), writeFile(t, "")
+		testaid.Must(t, os.WriteFile(generated.Path(other), []byte(tt.content), 0o600))
+		for _, file := range []string{own, other} {
+			if _, err := parse([]string{"--config-file=" + file}, nil); err == nil || !testaid.Shows(t, err.Error(), file, tt.want) {
+				t.Errorf("%s: %.200v", what, err)
+			}
+		}
+	}
+	if _, err := parse([]string{"--config-file=" + writeFile(t, strings.Repeat("# a comment\n", 80_000)+"name: a")}, nil); err != nil {
+		t.Errorf("a large file within the limits: %v", err)
+	}
+	for _, args := range []string{
+		"--config-file=/dev/zero", "--backup-identity-file=/dev/zero", "--backup-encrypt-to=/dev/zero",
+		"--auth-token=jwt,sign-method=RS256,priv-key=/dev/zero",
+		"--continuous-backup=s3://bucket/p --snapshot-s3-env-file=/dev/zero",
+		"--continuous-backup=s3://bucket/p --snapshot-s3-endpoint=https://127.0.0.1:1 --snapshot-s3-ca-file=/dev/zero",
+		"--datastore=postgres://u@127.0.0.1/d?sslmode=verify-full&sslrootcert=/dev/zero",
+		"--datastore=postgres://u@127.0.0.1/d?passfile=/dev/zero",
+	} {
+		if _, err := parse(strings.Fields(args), nil); err == nil || !strings.Contains(err.Error(), "too large") {
+			t.Errorf("%s: %v", args, err)
+		}
+	}
+}
+
+// A server may have its data in a directory that is named after a leftover.
+func TestLeftoverThatExists(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{"None", `"data"`, "{{ dir }}", "data\r"} {
+		if c, err := parse([]string{"--data-dir=" + dir}, nil); err == nil && c.Server.DataDir == dir {
+			t.Errorf("%q would be created", dir)
+		}
+		testaid.Must(t, os.Mkdir(dir, 0o700))
+		if c, err := parse([]string{"--data-dir=" + dir}, nil); err != nil || c.Server.DataDir != dir || len(c.Warnings) != 1 {
+			t.Errorf("%q exists: %q, %q, %v", dir, c.Server.DataDir, c.Warnings, err)
+		}
+	}
+}
+
+func TestNoLeftover(t *testing.T) {
+	for _, arg := range []string{
+		"--log-outputs=/dev/null", "--name=Nonesuch", "--host-whitelist=[::1]", "--snapshot-schedule=none", "--auth-token=none",
+		"--datastore=postgres://u:None@h/d", "--datastore=postgres://u:a$B{c@h/d", `--heartbeat-url="https://example.com/a"`,
+	} {
+		if c, err := parse([]string{arg}, nil); err != nil || len(c.Warnings) > 0 {
+			t.Errorf("%s: %q, %v", arg, c.Warnings, err)
 		}
 	}
 }

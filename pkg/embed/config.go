@@ -193,6 +193,9 @@ type Config struct {
 	// HeartbeatURL, if set, is called every minute while the server finds no problem (--heartbeat-url). It is a secret.
 	HeartbeatURL string
 
+	// Warnings were found while the settings were read. The server logs and reports them with its own: see Judge.
+	Warnings []string
+
 	// DisableActions names the automatic actions that this server must not take (--disable-actions). See docs/automatic.md.
 	DisableActions []string
 
@@ -229,6 +232,10 @@ type settings struct {
 	protection     *protection.Monitor
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration
+
+	namesDataDir        bool     // DataDir was set
+	unknownTokenOptions []string // of AuthToken
+	signerErr           error    // why the key in AuthToken cannot sign
 }
 
 func orDefault[T comparable](v *T, def T) {
@@ -280,17 +287,22 @@ func (c *Config) setDefaults() {
 
 // Validate reports what cannot work, as ErrConfig. Start does it too.
 func (c Config) Validate() error {
-	if c.Kine != nil {
-		_, _, err := c.resolveKine()
-		return err
-	}
-	_, err := c.resolve()
+	_, err := c.resolveAny()
 	return err
+}
+
+// resolveAny is resolve, or as much of it as is possible before kine's data is taken over.
+func (c Config) resolveAny() (*settings, error) {
+	if c.Kine != nil {
+		_, set, err := c.resolveKine()
+		return set, err
+	}
+	return c.resolve()
 }
 
 // resolve fills the defaults in and parses what is text.
 func (c Config) resolve() (*settings, error) {
-	s := &settings{Config: c, memory: memlimit.Divide(c.MemoryBytes)}
+	s := &settings{Config: c, memory: memlimit.Divide(c.MemoryBytes), namesDataDir: c.DataDir != ""}
 	if c.CacheBytes == 0 {
 		s.cacheExpiry = cacheExpiry
 	}
@@ -306,8 +318,8 @@ func (c Config) resolve() (*settings, error) {
 		s.pinger = ping.New(s.Host, s.HeartbeatURL)
 	}
 	for _, step := range []func() error{
-		s.resolveActions, s.checkRehearsal, s.resolveData, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS, s.resolveOrigins,
-		s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate,
+		s.resolveActions, s.checkRehearsal, s.resolveData, s.checkLastDatastore, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS,
+		s.resolveOrigins, s.resolveTokens, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate,
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -503,10 +515,19 @@ func (s *settings) resolveCiphers() error {
 	return nil
 }
 
-func (s *settings) resolveLimits() (err error) {
-	if _, _, _, err := auth.ParseTokens(s.AuthToken); err != nil {
+func (s *settings) resolveTokens() error {
+	_, signer, unknown, err := auth.ParseTokens(s.AuthToken)
+	if err != nil {
 		return err
 	}
+	s.unknownTokenOptions = unknown
+	if signer != nil {
+		s.signerErr = signer.Check()
+	}
+	return nil
+}
+
+func (s *settings) resolveLimits() (err error) {
 	if s.policy, err = compactor.Parse(s.AutoCompactionMode, s.AutoCompactionRetention); err != nil {
 		return fmt.Errorf("--auto-compaction-mode and --auto-compaction-retention: %w", err)
 	}

@@ -43,6 +43,7 @@ type Server struct {
 	api       *server.Server
 	reporter  *health.Reporter
 	monitor   *health.Monitor
+	readiness readiness
 	run       *startup.Run
 	registry  *prometheus.Registry
 	grpc      *grpc.Server
@@ -70,7 +71,7 @@ type Server struct {
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	log, flushLog := outbox.Relay(cmp.Or(cfg.Logger, logrus.NewEntry(logrus.StandardLogger())))
 	cfg.Logger = log
-	begin := launch
+	begin := startOnDatastore
 	if cfg.Kine != nil {
 		begin = startOnKine
 	}
@@ -87,12 +88,18 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// launch returns a running server, which the caller supervises.
-func launch(ctx context.Context, cfg Config) (*Server, error) {
+// startOnDatastore is Start for all data but kine's.
+func startOnDatastore(ctx context.Context, cfg Config) (*Server, error) {
 	set, err := cfg.resolve()
 	if err != nil {
 		return nil, err
 	}
+	set.logWarnings()
+	return launch(ctx, set)
+}
+
+// launch returns a running server, which the caller supervises.
+func launch(ctx context.Context, set *settings) (*Server, error) {
 	s := &Server{
 		set:    set,
 		log:    set.Logger,
@@ -110,7 +117,6 @@ func launch(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.serve()
-	s.logWarnings()
 	if s.backend.node == nil {
 		s.markReady()
 	}
@@ -200,6 +206,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.logIfEmpty()
+	s.rememberDatastore()
 	if err := s.build(); err != nil {
 		return err
 	}

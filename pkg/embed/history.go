@@ -15,9 +15,6 @@ import (
 // without --history-retention has one too, since the data may already have a history.
 func (b *backend) newHistory() *archive.Archive {
 	set, blobs := b.set, b.set.place.History()
-	if set.HistoryRetention == 0 && (set.HistoryEvents || set.HistoryMaxBytes != DefaultHistoryBytes) {
-		b.log.Warn("--history-events and --history-max-bytes have no effect without --history-retention: set it to a time such as 24h, or remove them")
-	}
 	if blobs == nil || set.HistoryRetention == 0 && set.DiscardHistory {
 		return nil
 	}

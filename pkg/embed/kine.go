@@ -65,6 +65,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	set.logWarnings()
 	cfg, log := cfg.withKineDefaults(), set.Logger
 	if tls := cfg.TLS; tls.CertFile != "" {
 		files := listen.TLSFiles{CertFile: tls.CertFile, KeyFile: tls.KeyFile, TrustedCAFile: tls.TrustedCAFile, CRLFile: tls.CRLFile}
@@ -81,7 +82,11 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 		if cfg.Datastore, cfg.DataDir, err = kine.Take(set.withRestore(ctx), log); err != nil {
 			return err
 		}
-		if s, err = launch(ctx, cfg); errors.Is(err, driver.ErrUnavailable) {
+		taken, err := cfg.resolve()
+		if err != nil {
+			return takeover.Permanent(err)
+		}
+		if s, err = launch(ctx, taken); errors.Is(err, driver.ErrUnavailable) {
 			return err
 		}
 		return takeover.Permanent(err)

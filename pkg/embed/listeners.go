@@ -64,6 +64,8 @@ func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) er
 				return err
 			}
 			b.url.Address = net.JoinHostPort(u.Host(), port)
+		} else {
+			b.Listener = newSocket(u.Address, l)
 		}
 		if u.Secure() {
 			b.certs = s.certs

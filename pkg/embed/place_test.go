@@ -56,14 +56,12 @@ func TestLongDirectoryName(t *testing.T) {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	s.ListenClientURLs = []string{"http://127.0.0.1:0"}
-	server, hook := start(t, s.Config)
+	server, _ := start(t, s.Config)
 	if _, err := clientOf(t, server).Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Error(err)
 	}
-	server.set.noSocket = true // as with the default URLs, whose port may be taken here
-	server.logWarnings()
-	if e := hook.LastEntry(); !strings.Contains(e.Message, "--listen-client-urls") {
-		t.Errorf("the last entry is %q", e.Message)
+	if warnings := (Config{DataDir: data}).Judge(); !strings.Contains(strings.Join(warnings, "\n"), "no unix socket is created") {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }
 

@@ -58,6 +58,8 @@ func (s *Server) describeProtection(n *health.Node) {
 	n.Purge = s.backend.newest().purger.Describe()
 	n.Origin = s.set.backups.Origin()
 	n.CrashLoop = s.crashLoop()
+	n.Settings = s.settingWarnings()
+	n.LostSocket = s.readiness.lost()
 	if s.set.pinger != nil {
 		n.HeartbeatError = s.set.pinger.Failure()
 	}

@@ -32,24 +32,37 @@ func (s *Server) markReady() {
 	close(s.ready)
 }
 
-// readiness is what the health checks say: the data is served, and a node has been ready.
+// readiness is what the health checks say: the data is served, a node has been ready, and clients can connect.
 type readiness struct {
-	report func(bool)
+	report func(bool) // set before the first call
 
 	mu              sync.Mutex
-	serving, joined bool // mu
+	serving, joined bool   // mu
+	lostSocket      string // mu; the path of a socket that cannot be created again, and why
 }
 
-func (r *readiness) setServing(serving bool) {
+func (r *readiness) change(edit func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.serving = serving
-	r.report(r.serving && r.joined)
+	edit()
+	r.report(r.serving && r.joined && r.lostSocket == "")
 }
 
-func (r *readiness) setJoined() {
+func (r *readiness) setServing(serving bool) { r.change(func() { r.serving = serving }) }
+
+func (r *readiness) setJoined() { r.change(func() { r.joined = true }) }
+
+// setLostSocket is called by one goroutine.
+func (r *readiness) setLostSocket(lost string) (changed bool) {
+	if r.lost() == lost {
+		return false
+	}
+	r.change(func() { r.lostSocket = lost })
+	return true
+}
+
+func (r *readiness) lost() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.joined = true
-	r.report(r.serving)
+	return r.lostSocket
 }

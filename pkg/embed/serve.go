@@ -128,7 +128,8 @@ func grpcOr(g *grpc.Server, rest http.Handler) http.Handler {
 
 // serve starts every goroutine.
 func (s *Server) serve() {
-	ready := &readiness{report: s.api.SetReady, joined: s.backend.node == nil}
+	ready := &s.readiness
+	ready.report, ready.joined = s.api.SetReady, s.backend.node == nil
 	if n := s.backend.node; n != nil { // first: it registers the services once more
 		n.Serve(s.api, s.advertise, func() { ready.setJoined(); s.markReady() }, s.fail)
 	}

@@ -15,6 +15,7 @@ func (s *Server) tasks() []jobs.Task {
 	isNode, isInstance := s.backend.node != nil, s.reporter.Roster != nil
 	return []jobs.Task{
 		jobs.Loop(jobs.Certificates, s.watchCertificates).If(s.certs != nil || s.peerCerts() != nil),
+		jobs.Loop(jobs.Sockets, s.keepSockets).If(hasSocket(s.listeners)),
 		jobs.Loop(jobs.QuotaAlarm, s.watchSpace),
 		jobs.Loop(jobs.SharedFacts, func(ctx context.Context) { s.set.protection.Run(ctx, s.protectionRecord()) }),
 		jobs.Loop(jobs.SharedFacts, func(ctx context.Context) { s.reporter.Publish(ctx, s.log) }).If(isInstance),

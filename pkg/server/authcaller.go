@@ -40,21 +40,11 @@ type authenticator struct {
 func (s *Server) newAuthenticator() (*authenticator, error) {
 	l := &authenticator{AuthConfig: s.cfg.Auth}
 	l.Tokens = cmp.Or(l.Tokens, auth.SimpleTokens)
-	var unknown []string
 	var err error
-	if l.kind, l.signer, unknown, err = auth.ParseTokens(l.Tokens); err != nil {
+	if l.kind, l.signer, _, err = auth.ParseTokens(l.Tokens); err != nil {
 		return nil, err
 	}
-	if len(unknown) > 0 {
-		s.log.WithField("options", unknown).Warn("--auth-token has unknown options, which are ignored")
-	}
-	if l.signer != nil {
-		if err := l.signer.Check(); err != nil {
-			s.log.WithError(err).Warn("the key in --auth-token does not suit its sign-method, so every login and token will fail: change the key or sign-method")
-		}
-	}
-	if l.BcryptCost != 0 && (l.BcryptCost < auth.MinCost || l.BcryptCost > auth.MaxCost) {
-		s.log.WithField("cost", l.BcryptCost).Warnf("--bcrypt-cost must be between %d and %d; %d is used instead", auth.MinCost, auth.MaxCost, auth.DefaultCost)
+	if l.BcryptCost < auth.MinCost || l.BcryptCost > auth.MaxCost { // package embed warns of it
 		l.BcryptCost = 0
 	}
 	l.BcryptCost = cmp.Or(l.BcryptCost, auth.DefaultCost)

@@ -50,6 +50,7 @@ func operate(m *historyModel) *operated {
 		}
 		return offline
 	})
+	testaid.Must(o.t, os.Chmod(o.dir, 0o710)) // the group of the sockets must reach them
 	credentials := fmt.Sprintf("AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", s3test.AccessKey, s3test.SecretKey)
 	testaid.Must(o.t, os.WriteFile(o.dir+"/s3.env", []byte(credentials), 0o600))
 	for _, x := range o.servers {

@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -21,11 +23,15 @@ type Process struct {
 	process *launch.Process
 }
 
+// suiteVariable matches the variables of the test suites that a server would report as misspelled settings.
+var suiteVariable = regexp.MustCompile(`^KEELSON_(CACHE|DEB|HELM|RACE)=`)
+
 // StartProcess starts the program at path. Its output is appended to dir/<name>.log.
 func StartProcess(t testing.TB, dir, name, path string, args ...string) *Process {
 	t.Helper()
 	cmd := exec.Command(path, args...)
 	cmd.Dir = dir
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), suiteVariable.MatchString)
 	cmd.SysProcAttr = launch.EndWithParent(syscall.SIGKILL)
 	logFile := filepath.Join(dir, name+".log")
 	p, err := launch.Start(cmd, logFile)

@@ -126,6 +126,28 @@ func (s *Service) parseSnapshots() (err error) {
 	return flagError(snapshotDirFlag, err)
 }
 
+// Warnings returns those about the settings. It opens no backup location.
+func (s *Service) Warnings() (warnings []string) {
+	const useTLS = " sent unencrypted: use an https:// URL for --snapshot-s3-endpoint"
+	if s.exposes(s.snapshotStore) {
+		warnings = append(warnings, "backups, with all data, are"+useTLS)
+	}
+	if s.exposes(s.logStore) {
+		warnings = append(warnings, "the continuous backup, with all data, is"+useTLS)
+	}
+	if age := s.retention.Age; age > 0 && age < time.Hour {
+		warnings = append(warnings, fmt.Sprintf("--snapshot-retention keeps backups for only %s, because m means minutes: "+
+			"for months, write days, such as 180d", age))
+	}
+	if n := s.retention.Count; n >= 86400 { // a day in seconds
+		warnings = append(warnings, fmt.Sprintf("--snapshot-retention %d is a number of backups: write %[1]ds if seconds are meant", n))
+	}
+	if s.IdentityFile != "" && s.keys.Encrypts() && !s.keys.CanDecrypt() {
+		warnings = append(warnings, "--backup-identity-file has no private key for --backup-encrypt-to, so it cannot restore new backups")
+	}
+	return warnings
+}
+
 // flagError names the flag that an error is about, if there is an error.
 func flagError(flag string, err error) error {
 	if err == nil {

@@ -98,7 +98,7 @@ func (p encryptingPlace) Remove(ctx context.Context, name string) error {
 // exposes reports whether the data would cross the network unencrypted.
 func (s *Service) exposes(to objstore.Store) bool {
 	s3, ok := to.(*objstore.S3)
-	return ok && !s3.Secure() && !s.keys.Encrypts()
+	return ok && s3.Exposed() && !s.keys.Encrypts()
 }
 
 // The results of a location's last complete check.

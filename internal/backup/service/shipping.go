@@ -78,12 +78,6 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 			opt.Name = func(context.Context) (string, error) { return "", advice.Hint(err, ": fix that, and restart") }
 		}
 	}
-	if s.IdentityFile != "" && s.keys.Encrypts() && !s.keys.CanDecrypt() {
-		s.Log.Warn("--backup-identity-file has no private key for --backup-encrypt-to, so it cannot restore what is shipped now")
-	}
-	if s.exposes(s.logStore) {
-		s.Log.Warn("the continuous backup, with all data, is sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
-	}
 	flush := make(chan struct{})
 	s.flush = flush
 	s.shipping = startTask(context.Background(), jobs.ContinuousBackup, func(ctx context.Context) {

@@ -29,12 +29,6 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 			return fmt.Errorf("name the backups: %w", err)
 		}
 	}
-	if s.exposes(s.snapshotStore) {
-		s.Log.WithField("place", s.snapshotStore.String()).Warn("backups, with all data, are sent unencrypted: use an https:// URL for --snapshot-s3-endpoint")
-	}
-	if age := s.retention.Age; age > 0 && age < time.Hour {
-		s.Log.Warnf("--snapshot-retention keeps backups for only %s, because m means minutes: for months, write days, such as 180d", age)
-	}
 	work := filepath.Join(s.DataDir, layout.Snapshots)
 	place := encryptingPlace{Place: s.snapshotStore, keys: s.keys, dir: work, encrypted: make(map[string]bool)}
 	if !objstore.IsS3(s.Dir) { // a directory takes files by renaming them

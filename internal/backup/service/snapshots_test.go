@@ -199,8 +199,12 @@ func TestBackupsToS3(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	if testaid.CountLog(hook, "correct-horse") > 0 || testaid.CountLog(hook, "backups, with all data, are sent unencrypted") != 1 {
+	if testaid.CountLog(hook, "correct-horse") > 0 || testaid.CountLog(hook, "sent unencrypted") > 0 { // loopback is no network
 		t.Error("not what should be logged")
+	}
+	b.S3Endpoint = "http://s3.example.com"
+	if warnings := (embed.Config{Backup: b}).Judge(); !strings.Contains(strings.Join(warnings, "\n"), "are sent unencrypted") {
+		t.Errorf("no warning of an endpoint without TLS: %q", warnings)
 	}
 }
 

@@ -43,6 +43,7 @@ const (
 	Lineage          Job = "lineage"
 	Purge            Job = "purge"
 	QuotaAlarm       Job = "quota_alarm"
+	Sockets          Job = "sockets"
 	Relay            Job = "relay"
 	Reopen           Job = "reopen"
 	Rivals           Job = "rivals"

@@ -23,34 +23,41 @@ var localURL = regexp.MustCompile(`^(unixs?|sqlite):(//)?`)
 // ExpandFlags expands the paths in the flags that are set. environ has NAME=value pairs.
 func ExpandFlags(fs *pflag.FlagSet, environ []string) (warnings []string, err error) {
 	fs.VisitAll(func(f *pflag.Flag) {
-		if !f.Changed || !takesPaths(f) {
-			return
-		}
-		items := []string{f.Value.String()}
-		repeated, isRepeated := f.Value.(pflag.SliceValue)
-		if isRepeated {
-			items = repeated.GetSlice()
-		} else if f.Value.Type() == "list" {
-			items = strings.Split(items[0], ",")
-		}
-		for i, item := range items {
-			expanded, warning, itemErr := Expand(item, environ)
-			if itemErr != nil {
-				err = errors.Join(err, fmt.Errorf("--%s: %w", f.Name, itemErr))
-			} else if warning != "" {
-				warnings = append(warnings, fmt.Sprintf("--%s: %s", f.Name, warning))
-			}
-			items[i] = expanded
-		}
-		if isRepeated {
-			err = errors.Join(err, repeated.Replace(items))
-		} else if text := strings.Join(items, ","); text != f.Value.String() {
-			if f.Value.Type() == "list" { // Set may append
-				err = errors.Join(err, f.Value.Set(""))
-			}
-			err = errors.Join(err, f.Value.Set(text))
-		}
+		found, flagErr := ExpandFlag(f, environ)
+		warnings, err = append(warnings, found...), errors.Join(err, flagErr)
 	})
+	return warnings, err
+}
+
+// ExpandFlag is ExpandFlags for one flag.
+func ExpandFlag(f *pflag.Flag, environ []string) (warnings []string, err error) {
+	if !f.Changed || !takesPaths(f) {
+		return nil, nil
+	}
+	items := []string{f.Value.String()}
+	repeated, isRepeated := f.Value.(pflag.SliceValue)
+	if isRepeated {
+		items = repeated.GetSlice()
+	} else if f.Value.Type() == "list" {
+		items = strings.Split(items[0], ",")
+	}
+	for i, item := range items {
+		expanded, warning, itemErr := Expand(item, environ)
+		if itemErr != nil {
+			err = errors.Join(err, fmt.Errorf("--%s: %w", f.Name, itemErr))
+		} else if warning != "" {
+			warnings = append(warnings, fmt.Sprintf("--%s: %s", f.Name, warning))
+		}
+		items[i] = expanded
+	}
+	if isRepeated {
+		err = errors.Join(err, repeated.Replace(items))
+	} else if text := strings.Join(items, ","); text != f.Value.String() {
+		if f.Value.Type() == "list" { // Set may append
+			err = errors.Join(err, f.Value.Set(""))
+		}
+		err = errors.Join(err, f.Value.Set(text))
+	}
 	return warnings, err
 }
 

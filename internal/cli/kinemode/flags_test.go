@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/config"
 )
@@ -106,14 +107,15 @@ func TestParentsInSocketPath(t *testing.T) {
 func TestTranslations(t *testing.T) {
 	var source strings.Builder
 	testaid.Must(t, filepath.WalkDir(testaid.Path("."), func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, "kinemode/log.go") {
+		isSource := filepath.Ext(path) == ".go" && !strings.HasSuffix(path, "_test.go")
+		if err != nil || !isSource || strings.HasSuffix(path, "takeover/wording.go") {
 			return err
 		}
 		text, err := os.ReadFile(path)
 		source.Write(text)
 		return err
 	}))
-	for pair := range slices.Chunk(translations, 2) {
+	for pair := range slices.Chunk(takeover.Translations, 2) {
 		if !strings.Contains(source.String(), pair[0]) {
 			t.Errorf("%q has been reworded", pair[0])
 		}

@@ -73,9 +73,6 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), not
 	if len(c.Idle) > 0 {
 		log.WithField("settings", strings.Join(c.Idle, ",")).Info("these etcd settings have no effect in keelson; docs/flags.md says why")
 	}
-	for _, warning := range c.Warnings {
-		log.Warn(warning)
-	}
 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -87,7 +84,10 @@ func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), not
 	if c.Server.Host.HasProcess() {
 		defer tuneProcess(log, c)()
 	}
-	p := process{config: c.Server, log: log, note: note, hangups: hangups, restore: restore, prepare: sync.OnceFunc(func() { prepare(log) })}
+	p := process{
+		config: c.Embedded(), sources: c.Sources, log: log, note: note, hangups: hangups, restore: restore,
+		prepare: sync.OnceFunc(func() { prepare(log) }),
+	}
 	for {
 		if err := p.serve(ctx); !errors.Is(err, errAgain) {
 			return err
@@ -122,6 +122,7 @@ var errAgain = errors.New("the server must start again")
 // process is what outlasts one server.
 type process struct {
 	config  embed.Config
+	sources func(error) []string // of the settings that an error is about
 	log     *logrus.Entry
 	note    *startup.Note
 	hangups *hangupHandler
@@ -175,6 +176,9 @@ func (p process) serve(ctx context.Context) error {
 
 // explain logs why a server has ended, or returns errAgain.
 func (p process) explain(ctx context.Context, err error, what string) error {
+	if sources := p.sources(err); len(sources) > 0 && errors.Is(err, embed.ErrConfig) {
+		return fail(p.log.WithField("settings", strings.Join(sources, "; ")), err, what)
+	}
 	if !errors.Is(err, datastore.ErrRemoved) {
 		return fail(p.log, err, what)
 	}

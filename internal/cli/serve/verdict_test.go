@@ -71,7 +71,7 @@ func TestHeartbeatService(t *testing.T) {
 	clitest.Settles(t, clitest.ExitOK, s.Status+" -o=json", "cannot call its --heartbeat-url", "404", "~t0ken")
 	s.Signal(syscall.SIGHUP)
 	<-calls <- http.StatusOK
-	clitest.Settles(t, clitest.ExitOK, s.Status, "!heartbeat")
+	clitest.Settles(t, clitest.ExitOK, s.Status, "!cannot call its --heartbeat-url")
 	s.Signal(syscall.SIGHUP)
 	<-calls
 	s.Signal(syscall.SIGTERM)

@@ -57,6 +57,9 @@ func checkRedirect(next *http.Request, earlier []*http.Request) error {
 	return nil
 }
 
+// Valid reports whether the URL has a form that can be called.
+func (p *Pinger) Valid() bool { return p.url != "" }
+
 // Failure returns why the latest call has failed, or "".
 func (p *Pinger) Failure() string {
 	cause, _ := p.failure.Load().(string)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keelson-io/keelson/internal/settings/yamlfile"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -38,17 +40,41 @@ func Path(configFile string) string { return configFile + ".generated" }
 func Read(configFile string) (Settings, error) { return read(Path(configFile)) }
 
 func read(path string) (Settings, error) {
-	text, err := os.ReadFile(path)
+	text, err := yamlfile.Read(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	var stored Settings
-	if err := yaml.Unmarshal(text, &stored); err != nil {
+	root, err := yamlfile.Parse(text)
+	if err == nil && root != nil {
+		err = root.Decode(&stored)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	settings := Settings{}
 	maps.Copy(settings, stored)
 	return settings, nil
+}
+
+// Line returns the line of a key in the file at path, or 0 if that cannot be read.
+func Line(path, key string) int {
+	text, _ := yamlfile.Read(path) // reading the settings reports a failure
+	for pair := range pairsOf(text) {
+		if pair[0].Value == key {
+			return pair[0].Line
+		}
+	}
+	return 0
+}
+
+// pairsOf returns the top-level keys of a file, each with its value. A file with mistakes has none.
+func pairsOf(content []byte) iter.Seq[[]*yaml.Node] {
+	root, err := yamlfile.Parse(content)
+	if err != nil || root == nil || root.Kind != yaml.MappingNode {
+		root = new(yaml.Node)
+	}
+	return slices.Chunk(root.Content, 2)
 }
 
 // InEffect returns the values that override a configuration file with this content.
@@ -66,14 +92,10 @@ func (s Settings) InEffect(config []byte) map[string]string {
 
 // ownValues returns the top-level values of a configuration file. Reporting its mistakes is left to pkg/config.
 func ownValues(config []byte) map[string]string {
-	var document yaml.Node
-	if yaml.Unmarshal(config, &document) != nil || len(document.Content) == 0 {
-		return nil
-	}
-	values, pairs := map[string]string{}, document.Content[0].Content
-	for i := 0; i+1 < len(pairs); i += 2 {
-		if pairs[i+1].ShortTag() != "!!null" {
-			values[flagName(pairs[i])] = flagText(pairs[i+1])
+	values := map[string]string{}
+	for pair := range pairsOf(config) {
+		if pair[1].ShortTag() != "!!null" {
+			values[flagName(pair[0])] = flagText(pair[1])
 		}
 	}
 	return values
@@ -94,7 +116,7 @@ func flagText(node *yaml.Node) string {
 
 // Merge returns the content of configFile with its generated settings, those at inherited, and any implied ones, written into it.
 func Merge(configFile, inherited string, implied ...[2]string) ([]byte, error) {
-	config, err := os.ReadFile(configFile)
+	config, err := yamlfile.Read(configFile)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +162,7 @@ func Set(configFile string, values [][2]string) error {
 
 // SetIn is Set for the file at path, such as that of Inherited.
 func SetIn(path, configFile string, values [][2]string) error {
-	config, err := os.ReadFile(configFile)
+	config, err := yamlfile.Read(configFile)
 	if err != nil {
 		return err
 	}

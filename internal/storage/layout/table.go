@@ -98,6 +98,7 @@ var Table = []Entry{
 	// The state of the server and its jobs.
 	{Lazy, "pkg/drivers/sqlite", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Crashes, "internal/base/startup", Label, Missing, Remove, Remove, Keep, Keep, Omit, Guarded},
+	{LastDatastore, "pkg/embed", Label, Refused, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{Seat, "internal/cluster/memberfile", Loose, Missing, Update, Update, Keep, Update, Omit, Guarded},
 	{Recovering, "internal/cluster/memberfile", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Inherited, "internal/settings/generated", Loose, Refused, Keep, Keep, Keep, Keep, Omit, Guarded}, // Missing without permission

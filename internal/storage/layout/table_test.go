@@ -30,7 +30,7 @@ func TestLists(t *testing.T) {
 		"set aside":         {SetAsideByReturn(), database},
 		"database":          {DatabaseFiles(), database},
 		"outdated":          {OutdatedInCopy(), "cluster-node raft keelson.db-batches keelson.db-shm keelson.db-wal"},
-		"labels":            {Tied(Label), "snapshot-id crashes"},
+		"labels":            {Tied(Label), "snapshot-id crashes last-datastore"},
 		"sidecars":          {Tied(Sidecar), "keelson.db-wal keelson.db-shm keelson.db-journal keelson.db-batches"},
 		"restored": {
 			names(func(e Entry) bool { return Restored(example(e)) }),
@@ -40,7 +40,8 @@ func TestLists(t *testing.T) {
 		"protected": {
 			names(func(e Entry) bool { return Protected(example(e)) }),
 			"keelson.db keelson.db-batches history snapshot-id lineage recovery raft cluster-node keelson.db.lock keelson.db-lazy " +
-				"crashes seat recovering inherited-settings purges purged last-backup-location restored-from baseline-for-snapshots " +
+				"crashes last-datastore seat recovering inherited-settings purges purged last-backup-location restored-from " +
+				"baseline-for-snapshots " +
 				"baseline-for-continuous-backup peer-protection rehearsal import-etcd.unfinished before-repair-* raft.new repair.partial",
 		},
 	} {

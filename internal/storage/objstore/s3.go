@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"path"
 	"regexp"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
@@ -144,7 +144,7 @@ func (s *S3) setTransport(opt s3config.Resolved) error {
 		if !s.secure {
 			return fmt.Errorf("%w: a CA file needs an https endpoint", ErrUsage)
 		}
-		pem, err := os.ReadFile(opt.CAFile)
+		pem, err := smallfile.Read(opt.CAFile, smallfile.MaxPEM)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrUsage, err)
 		}
@@ -153,7 +153,7 @@ func (s *S3) setTransport(opt s3config.Resolved) error {
 			return fmt.Errorf("%w: %s has no certificate", ErrUsage, opt.CAFile)
 		}
 		transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
-	} else if pem, err := os.ReadFile(opt.Bundle); err == nil {
+	} else if pem, err := smallfile.Read(opt.Bundle, smallfile.MaxPEM); err == nil {
 		if pool, err := x509.SystemCertPool(); err == nil && pool.AppendCertsFromPEM(pem) {
 			transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: pool}
 		}
@@ -184,8 +184,11 @@ func (c *patientConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Secure reports whether the connection is encrypted.
-func (s *S3) Secure() bool { return s.secure }
+// Exposed reports whether requests cross the network without TLS.
+func (s *S3) Exposed() bool {
+	host := (&url.URL{Host: s.host}).Hostname()
+	return !s.secure && host != "localhost" && !net.ParseIP(host).IsLoopback()
+}
 
 // OnServer passes the Server header of each response of s to fn. Call it before the first request.
 func OnServer(s *S3, fn func(string)) { s.onServer = &fn }

@@ -332,7 +332,7 @@ func TestS3Options(t *testing.T) {
 	}
 	for _, opt := range []S3Options{{URL: "s3://bucket"}, {URL: "s3://bucket/a/b/"}, {URL: "s3://bucket/a", Endpoint: "minio:9000", Region: "eu"}} {
 		s, err := NewS3(opt)
-		if err != nil || !s.Secure() || s.String() != strings.TrimSuffix(opt.URL, "/") {
+		if err != nil || s.Exposed() || s.String() != strings.TrimSuffix(opt.URL, "/") {
 			t.Errorf("%+v: %v, %v", opt, s, err)
 		}
 	}

@@ -1,0 +1,159 @@
+package serve_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+)
+
+// site is a machine with a settings file.
+type site struct {
+	t                         *testing.T
+	dir, data, file, endpoint string
+}
+
+func newSite(t *testing.T) *site {
+	dir := testaid.ShortDir(t)
+	return &site{t: t, dir: dir, data: dir + "/data", file: dir + "/keelson.yaml", endpoint: "unix://" + dir + "/k.sock"}
+}
+
+func (s *site) configure(settings string) {
+	if s.data != "" {
+		settings += "\ndata-dir: " + s.data
+	}
+	testaid.Must(s.t, os.WriteFile(s.file, []byte(settings+"\nlisten-client-urls: "+s.endpoint), 0o600))
+}
+
+// serve runs a server with these settings while work runs.
+func (s *site) serve(settings string, work func()) *clitest.Process {
+	s.configure(settings)
+	p := clitest.StartProcess(s.t, s.dir, nil, "--config-file="+s.file)
+	p.Says(clitest.Ready)
+	work()
+	p.Signal(syscall.SIGTERM)
+	p.Ends()
+	return p
+}
+
+func (s *site) put() {
+	_, err := clitest.Connect(s.t, s.endpoint).Put(testaid.Context(s.t), "key", "value")
+	testaid.Must(s.t, err)
+}
+
+func (s *site) expect(keys int64) func() {
+	return func() {
+		if got, err := clitest.Connect(s.t, s.endpoint).Get(testaid.Context(s.t), "key"); err != nil || got.Count != keys {
+			s.t.Errorf("want %d keys: %v, %v", keys, got, err)
+		}
+	}
+}
+
+// refuses returns the message with which the server and --check-config refuse SQLite.
+func (s *site) refuses(settings string) (message string) {
+	s.configure(settings)
+	for _, flag := range []string{"--check-config=", "--config-file="} {
+		message = clitest.Prints(s.t, clitest.ExitUsage, flag+s.file, "last had its data in postgres")
+	}
+	return message
+}
+
+func TestSameWarningsEverywhere(t *testing.T) {
+	t.Parallel()
+	const settings = "unix-socket-mode: '0666'\ndatastore:\nmachine-name: <no value>\nhistory-events: yes"
+	s := newSite(t)
+	var status, checked string
+	server := s.serve(settings, func() {
+		status = clitest.Prints(t, clitest.ExitOK, "status --endpoints="+s.endpoint)
+		_, _, checked = clitest.Exec(t, s.dir, "--check-config", s.file)
+	})
+	if !testaid.Shows(t, checked, "who reaches the socket", "line 2: datastore is empty", "line 3: machine-name has", "have no effect") {
+		t.Errorf("--check-config lacks a warning:\n%s", checked)
+	}
+	for line := range strings.Lines(checked) {
+		_, warning, _ := strings.Cut(strings.TrimSpace(line), "arning: ")
+		if warning == "" || !strings.Contains(strings.Join(strings.Fields(status), " "), warning) || !server.Logged(warning) {
+			t.Errorf("the log or the status lacks %q:\n%s", line, status)
+		}
+	}
+}
+
+func TestServerKnowsItsDatastore(t *testing.T) {
+	db := pgtest.ForTest(t)
+	shared := "datastore: " + db.URL("postgres")
+
+	t.Run("the setting goes missing, and the advice is followed", func(t *testing.T) {
+		s := newSite(t)
+		s.serve(shared, s.put)
+		record, err := os.ReadFile(filepath.Join(s.data, layout.LastDatastore))
+		if err != nil || strings.Contains(string(record), pgtest.Password) {
+			t.Errorf("the record is %q, %v", record, err)
+		}
+		if message := s.refuses("datastore:"); !strings.Contains(message, "line 1: datastore is empty") {
+			t.Errorf("the refusal lacks its explanation: %s", message)
+		}
+		s.refuses("snapshot-schedule: '@daily'\nrestore-if-empty: true")
+		if layout.Inspect(s.data).Database {
+			t.Error("a refused start has left a database")
+		}
+		s.serve(shared, s.expect(1))
+		_, advice, _ := strings.Cut(s.refuses(""), "run rm ")
+		path, _, _ := strings.Cut(advice, "\n")
+		testaid.Must(t, os.Remove(path))
+		s.serve("", s.expect(0))
+	})
+	t.Run("the package has first started on SQLite", func(t *testing.T) {
+		s := newSite(t)
+		s.serve("", s.expect(0))
+		s.serve(shared, s.put)
+		s.refuses("")
+	})
+	t.Run("another password and other hosts", func(t *testing.T) {
+		s := newSite(t)
+		s.serve(shared, s.put)
+		testaid.Must(t, os.WriteFile(s.dir+"/password", []byte(pgtest.Password), 0o600))
+		s.serve("datastore: postgres://"+pgtest.User+"@/postgres?host="+db.Dir()+","+s.dir+"&port="+db.Port()+
+			"&password_file="+s.dir+"/password", s.expect(1))
+		s.refuses("")
+	})
+	for name, setAside := range map[string]bool{"the manual's move and its way back": true, "a restore in place": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(t)
+			s.serve(shared, func() {
+				s.put()
+				clitest.Prints(t, clitest.ExitOK, "snapshot save --from="+s.endpoint+" "+s.dir+"/move.db")
+			})
+			if setAside {
+				testaid.Must(t, os.Rename(s.data, s.data+".before-move"))
+			}
+			s.configure("")
+			clitest.Prints(t, clitest.ExitOK, "restore --yes --config-file="+s.file+" "+s.dir+"/move.db")
+			s.serve("", s.expect(1))
+			if setAside {
+				s.data += ".before-move"
+				s.serve(shared, s.expect(1))
+			}
+		})
+	}
+	t.Run("nowhere to write", func(t *testing.T) {
+		s := newSite(t)
+		testaid.Must(t, os.MkdirAll(filepath.Join(s.data, layout.LastDatastore+".tmp"), 0o700)) // which fails the write, also for root
+		if !s.serve(shared, s.put).Logged("cannot record the datastore") {
+			t.Error("the failure is not logged")
+		}
+	})
+	t.Run("no data directory", func(t *testing.T) {
+		s := newSite(t)
+		s.data = ""
+		s.serve(shared, s.put)
+		if !layout.Lacks(s.dir, "default.keelson") {
+			t.Error("the server has created a directory")
+		}
+	})
+}

@@ -1,0 +1,181 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/base/userpath"
+)
+
+// This file finds what a template leaves in a setting when a variable is missing. Numbers, durations and
+// switches refuse such text when they are parsed, but a name or a path would take it.
+
+// leftovers recognizes that text. A message names the kind and never the value, which may be a secret.
+var leftovers = []struct {
+	pattern *regexp.Regexp
+	what    string
+}{
+	{regexp.MustCompile(`(^|[/,=@])None($|[/,?:])`), "None, which Python and Ansible print for a missing value"},
+	{regexp.MustCompile(`<no value>|<nil>|%!\w\(`), "the text that Go and Helm print for a missing value"},
+	{
+		regexp.MustCompile(`(^|,)(null|Null|NULL|nil|undefined|\[\]|\{\})($|,)|__omit_place_holder__`),
+		"a word such as null, which stands for a missing value",
+	},
+	{regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|\$\{\w.*\}|\$\(\w+\)|(^|[/,=@])\$[A-Z_][A-Z0-9_]+\b`), "a variable that was not expanded"},
+	{regexp.MustCompile(`(?s)(^|,)(".*"|'.*')($|,)|^\[u?['"]`), "quotes that have become part of the value"},
+}
+
+// emptyMatters lists the settings that installers and etcd's sample file leave empty, or that only tune the server.
+// An empty one gets a warning only if one of the listed settings has a value. Any other empty setting always gets one.
+var emptyMatters = map[string][]string{
+	"trusted-ca-file":              {"cert-file", "auto-tls"},
+	"client-cert-auth":             {"trusted-ca-file"},
+	"client-cert-allowed-hostname": {"trusted-ca-file"},
+	"client-crl-file":              {"trusted-ca-file"},
+	"peer-trusted-ca-file":         {"peer-cert-file", "peer-auto-tls"},
+	"peer-cert-allowed-cn":         {"peer-trusted-ca-file"},
+	"peer-cert-allowed-hostname":   {"peer-trusted-ca-file"},
+	"peer-crl-file":                {"peer-trusted-ca-file"},
+	"initial-cluster":              {"listen-peer-urls", "initial-advertise-peer-urls"},
+	"initial-cluster-state":        {"initial-cluster", "discovery-srv"},
+	"discovery-srv-name":           {"discovery-srv"},
+	"auto-compaction-mode":         {"auto-compaction-retention"},
+	"backup-encrypt-to":            {"continuous-backup", "snapshot-schedule"},
+
+	"cert-file": nil, "key-file": nil, "auto-tls": nil, "cipher-suites": nil, "tls-max-version": nil, "cors": nil,
+	"peer-cert-file": nil, "peer-key-file": nil, "peer-auto-tls": nil, "peer-client-cert-auth": nil,
+	"advertise-client-urls": nil, "listen-metrics-urls": nil, "listen-client-http-urls": nil,
+	"initial-cluster-token": nil, "discovery-srv": nil, walDirFlag: nil, gatesFlag: nil, "auto-compaction-retention": nil,
+	"log-level": nil, "log-format": nil, "log-outputs": nil, "metrics": nil, "enable-pprof": nil,
+}
+
+// emptyEffects says what follows from the empty values that do the most harm.
+var emptyEffects = map[string]string{
+	"datastore":         "keelson uses SQLite in --data-dir",
+	"data-dir":          "the data directory is in the working directory",
+	"backup-encrypt-to": "backups are NOT encrypted",
+	"trusted-ca-file":   "clients need NO certificate",
+}
+
+// checkLeftovers tidies the text of each setting, and refuses or warns of what remains of a template.
+func (c *Config) checkLeftovers(fs *pflag.FlagSet, environ []string) (err error) {
+	fs.VisitAll(func(f *pflag.Flag) {
+		if kind := f.Value.Type(); f.Changed && (kind == "string" || kind == listType) {
+			err = errors.Join(err, c.checkText(f, environ))
+		}
+	})
+	if err != nil {
+		return usageLines(strings.Split(err.Error(), "\n"))
+	}
+	fs.VisitAll(func(f *pflag.Flag) {
+		if c.isEmpty(f) && c.isOwn(f) && mattersIfEmpty(f.Name, fs) {
+			effect := cmp.Or(emptyEffects[f.Name], "its default applies")
+			c.warnf("%s is empty, so %s: give it a value, or remove it", c.label(f.Name), effect)
+		}
+	})
+	return nil
+}
+
+// isOwn reports whether f is a setting that has an effect.
+func (c *Config) isOwn(f *pflag.Flag) bool {
+	return isSetting(f.Name) && c.compat.Lookup(f.Name) == nil
+}
+
+// isEmpty reports whether a setting was given, but without a value.
+func (c *Config) isEmpty(f *pflag.Flag) bool {
+	if f.Changed {
+		return strings.Trim(f.Value.String(), ",") == ""
+	}
+	return c.origins[f.Name] != ""
+}
+
+func mattersIfEmpty(name string, fs *pflag.FlagSet) bool {
+	hasValue := func(name string) bool {
+		f := fs.Lookup(name)
+		return f.Changed && f.Value.String() != "" && f.Value.String() != "false"
+	}
+	if name == "name" { // the default data directory is named after it
+		return !hasValue("data-dir")
+	}
+	if name == "initial-cluster" && (hasValue("join") || hasValue("discovery-srv")) {
+		return false
+	}
+	others, listed := emptyMatters[name]
+	return !listed || slices.ContainsFunc(others, hasValue)
+}
+
+// checkText removes the spaces and line ends around a value, expands its paths, and judges the result.
+func (c *Config) checkText(f *pflag.Flag, environ []string) error {
+	text := f.Value.String()
+	trimmed := strings.TrimSpace(text)
+	if f.Name == "heartbeat-url" { // as its reader does
+		trimmed = strings.Trim(trimmed, `'"`)
+	}
+	if trimmed != text && isInUse(f.Name, text) {
+		c.warnf("%s has a space or a line end, and so has the directory that exists: stop keelson, and correct both", c.label(f.Name))
+	} else if trimmed != text {
+		if err := f.Value.Set(""); err != nil { // Set may append
+			return err
+		}
+		if err := f.Value.Set(trimmed); err != nil {
+			return err
+		}
+	}
+	warnings, err := userpath.ExpandFlag(f, environ)
+	c.Warnings = append(c.Warnings, warnings...)
+	if err != nil || len(warnings) > 0 || !c.isOwn(f) {
+		return err
+	}
+	text = f.Value.String()
+	what := leftoverIn(text)
+	_, isLocal := localPath(f.Name, text)
+	switch {
+	case what == "":
+	case strings.EqualFold(text, protection.None) && c.waivable()[protection.Setting(f.Name)] != nil:
+		c.warnf("%s has %s, so it is turned OFF: if that is meant, write none in lower case", c.label(f.Name), what)
+	case isLocal && !isInUse(f.Name, text):
+		return fmt.Errorf("%s has %s: correct it, or create the directory if that really is its name", c.label(f.Name), what)
+	default:
+		c.warnf("%s has %s, and is used as it is written: correct it, or remove it", c.label(f.Name), what)
+	}
+	return nil
+}
+
+// leftoverIn returns the kind of leftover in a value, or "".
+func leftoverIn(text string) string {
+	for _, leftover := range leftovers {
+		if leftover.pattern.MatchString(text) {
+			return leftover.what
+		}
+	}
+	return ""
+}
+
+// localPath returns the directory that a setting names on this machine.
+func localPath(name, text string) (path string, ok bool) {
+	switch name {
+	case "datastore":
+		return strings.CutPrefix(text, "sqlite://")
+	case "data-dir", walDirFlag, "snapshot-dir", "continuous-backup":
+		return text, !strings.HasPrefix(text, "s3://")
+	}
+	return "", false
+}
+
+// isInUse reports whether a directory exists under a value as it is written. A server may have its data there.
+func isInUse(name, text string) bool {
+	path, ok := localPath(name, text)
+	if name == "name" {
+		path, ok = text+".keelson", true
+	}
+	_, err := os.Lstat(path)
+	return ok && err == nil
+}
