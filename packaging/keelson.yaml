@@ -37,10 +37,12 @@ restore-origin: own
 
 # To serve clients on other machines, append ,https://0.0.0.0:2379 to listen-client-urls above, and set these.
 # trusted-ca-file requires a client certificate; without it, anyone who can reach the port has full access.
+# With client-cert-auth, that certificate also names the client's user, once you turn authentication on.
 #advertise-client-urls: https://keelson.example.com:2379
 #cert-file: /etc/keelson/server.crt
 #key-file: /etc/keelson/server.key
 #trusted-ca-file: /etc/keelson/ca.crt
+#client-cert-auth: true
 
 # Store the data in a database that several servers can share. Give the password file the owner
 # root:keelson and the mode 640.

@@ -47,6 +47,9 @@ func (r *Report) judgeLockout(n *Node) {
 			"Run etcdctl auth disable as the user root. kube-apiserver cannot send a password, so it needs a client certificate "+
 				"before authentication is turned on: see docs/auth.md.")
 	}
+	if n.LockoutRisk != "" {
+		r.warn(CodeLockoutRisk, n, "with authentication on, "+n.LockoutRisk+".", "Fix that before you run etcdctl auth enable: see docs/auth.md.")
+	}
 }
 
 // addLogin reports a database that would refuse the next connection.

@@ -122,6 +122,7 @@ const (
 	CodeClientCertificate  Code = "client-certificate"
 	CodeClientRefused      Code = "client-refused"
 	CodeLockedOut          Code = "locked-out"
+	CodeLockoutRisk        Code = "lockout-risk"
 
 	CodeUnprotected       Code = "unprotected"
 	CodeProtection        Code = "protection"
@@ -450,6 +451,10 @@ var codeTable = []struct {
 		{
 			CodeLockedOut, problem, "Authentication refuses a kube-apiserver, so its Kubernetes API is down.",
 			"Turn authentication off, or give kube-apiserver the client certificate of a user with rights.", "auth.md",
+		},
+		{
+			CodeLockoutRisk, warning, "There is a user `root`, and turning authentication on would lock out certificates or a kube-apiserver.",
+			"Set `client-cert-auth`, and give kube-apiserver the certificate of a user with rights.", "auth.md#turn-it-on",
 		},
 	}},
 	{"Backups", []meaning{

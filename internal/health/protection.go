@@ -50,17 +50,7 @@ const settingsOnlyKey = "keelson-settings-only"
 
 // PeerProtection returns the settings of the other members that answer, and whether these form a majority with this one.
 func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting, majority bool) {
-	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(WithoutWitness(ctx), settingsOnlyKey, "true"), 2*time.Second)
-	defer cancel()
-	members := p.Members()
-	peers := make([]Node, len(members))
-	var asking sync.WaitGroup
-	for i, m := range members {
-		if peers[i] = Member(m); peers[i].ID != p.Self.ID && m.Name != "" { // without a name, it has never started
-			asking.Go(func() { askPeer(ctx, p.Conn(m.ID), &peers[i], members) })
-		}
-	}
-	asking.Wait()
+	peers := p.askSettings(ctx)
 	if seen := p.peersHad.Swap(nil); seen != nil {
 		all = *seen
 	}
@@ -75,6 +65,22 @@ func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting
 		}
 	}
 	return append(all, settingsOf(peers)...), heard > voters/2
+}
+
+// askSettings returns all members. The others that answer in time have the facts that need no I/O.
+func (p *Reporter) askSettings(ctx context.Context) []Node {
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(WithoutWitness(ctx), settingsOnlyKey, "true"), 2*time.Second)
+	defer cancel()
+	members := p.Members()
+	peers := make([]Node, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		if peers[i] = Member(m); peers[i].ID != p.Self.ID && m.Name != "" { // without a name, it has never started
+			asking.Go(func() { askPeer(ctx, p.Conn(m.ID), &peers[i], members) })
+		}
+	}
+	asking.Wait()
+	return peers
 }
 
 func settingsOf(nodes []Node) (all []protection.Setting) {
@@ -113,7 +119,8 @@ func (r *Report) hideLocations() {
 	for i, n := range r.Nodes {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
 		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys = "", nil
-		r.Nodes[i].LockedOut, r.Nodes[i].Settings = false, nil
+		r.Nodes[i].LockedOut, r.Nodes[i].APIServers, r.Nodes[i].LockoutRisk = false, nil, ""
+		r.Nodes[i].Settings = nil
 		if n.LostSocket != "" {
 			r.Nodes[i].LostSocket = "its log has the details"
 		}

@@ -118,6 +118,10 @@ type Node struct {
 	RefusedClient  *ClientCertificate `json:"refused_client,omitempty"`  // it could not connect again; hidden from tenants
 	LockedOut      bool               `json:"locked_out,omitempty"`      // authentication refuses a kube-apiserver; hidden from tenants
 
+	// Only while authentication is off; hidden from tenants.
+	APIServers  []APIServer `json:"api_servers,omitempty"`
+	LockoutRisk string      `json:"lockout_risk,omitempty"` // what turning it on would do; only once there is a user root
+
 	ClockAheadSeconds *float64 `json:"clock_ahead_seconds,omitempty"` // of the database's clock
 
 	Alarms       []Alarm              `json:"alarms,omitempty"`

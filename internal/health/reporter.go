@@ -84,9 +84,10 @@ type Reporter struct {
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
 	Refusal    func(peerURLs []string) error // of its certificates by others; may be nil
 	NextBackup func(after time.Time) time.Time
-	Describe   func(*Node)     // adds Protection, Archive and the backups' locations; may be nil
-	Progress   func() Progress // may be nil
-	Dirs       []string        // that hold its data; may be empty strings
+	Describe   func(*Node)        // adds Protection, Archive and the backups' locations; may be nil
+	APIServers func() []APIServer // may be nil
+	Progress   func() Progress    // may be nil
+	Dirs       []string           // that hold its data; may be empty strings
 
 	Acknowledge func(context.Context) // clears the notices of Origin, and an alarm NOSPACE that would stay
 
@@ -148,6 +149,7 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 	r := Report{Time: time.Now().UTC(), Datastore: p.Datastore, ClusterID: FormatID(p.ClusterID()), Via: p.Self.ID}
 	self := p.Self
 	if len(metadata.ValueFromIncomingContext(ctx, settingsOnlyKey)) > 0 {
+		p.addAPIServers(&self)
 		r.Nodes = []Node{self}
 		return &r, nil
 	}
@@ -258,6 +260,7 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	}
 	n.ReadMetrics(m)
 	n.State, n.Complete = Up, true
+	p.addAPIServers(n)
 	if p.Describe != nil {
 		p.Describe(n)
 	}

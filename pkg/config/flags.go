@@ -72,7 +72,7 @@ func (c *Config) tlsFlags(f *pflag.FlagSet) {
 	f.StringVar(&t.CertFile, "cert-file", "", "certificate `file` for https and unixs URLs; all certificate files are reloaded when they change")
 	f.StringVar(&t.KeyFile, "key-file", "", "private key `file` for --cert-file")
 	f.StringVar(&t.TrustedCAFile, "trusted-ca-file", "", "CA `file`: clients must present a certificate signed by this CA")
-	f.BoolVar(&t.ClientCertAuth, "client-cert-auth", false, "require client certificates signed by --trusted-ca-file; setting --trusted-ca-file already turns this on")
+	f.BoolVar(&t.ClientCertAuth, "client-cert-auth", false, "let the common name of a client's certificate name its user, once authentication is on; needs --trusted-ca-file")
 	listVar(f, &t.AllowedHostnames, "client-cert-allowed-hostname", "accept only client certificates that are valid for one of these host `names`")
 	f.StringVar(&t.CRLFile, "client-crl-file", "", "certificate revocation list `file`; clients with a revoked certificate are refused, but their open connections last until a restart")
 	f.BoolVar(&t.Auto, "auto-tls", false, "if --cert-file is not set, create a self-signed certificate in <data-dir>/fixtures/client/cert.pem")
@@ -136,7 +136,7 @@ func (c *Config) limitFlags(f *pflag.FlagSet) {
 	f.Int64Var(&s.MemoryBytes, "memory-bytes", 0, "`bytes` of memory that keelson may use; a negative value means no limit (default: the cgroup limit, or half of the machine's memory)")
 	f.Int64Var(&s.CacheBytes, "cache-bytes", 0, "`bytes` of memory for the value cache; if this flag is unset or 0, the default applies, and unused values expire from the cache (default: up to 33554432, depending on memory; 67108864 without a memory limit)")
 	f.Int64Var(&s.ResponseBytes, "response-bytes", 0, "`bytes` of memory for large responses; when this memory is used up, further large responses wait; a negative value means no limit (default 536870912, less on low-memory systems)")
-	f.DurationVar(&s.LazySync, "lazy-sync", 0, "`time` for which Kubernetes lease renewals and Events may stay unsynced, such as 1m; this reduces disk wear, but a power cut can lose them; other writes remain durable when acknowledged; only for a single server on SQLite (default: sync every write)")
+	f.DurationVar(&s.LazySync, "lazy-sync", 0, "`time` for which Kubernetes lease renewals and Events may stay unsynced, such as 1m; this reduces disk wear, but a power cut can lose them; other writes remain durable when acknowledged; no effect except on a single server on SQLite (default: sync every write)")
 	f.DurationVar(&c.TimerSlack, "timer-slack", 0, "`time` by which Linux may delay timers to reduce CPU usage (default: 1ms on machines with 2 to 4 processors; otherwise the inherited value, normally 50us)")
 }
 

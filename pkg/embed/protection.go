@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/auth"
 )
 
 func (c *Config) ownProtection() (own protection.Own) {
@@ -49,12 +50,25 @@ func (s *Server) protectionRecord() protection.Record {
 	})
 }
 
+// lockoutRisk is empty unless someone prepares to turn authentication on.
+func (s *Server) lockoutRisk() string {
+	users := s.backend.newest().store.Auth()
+	if _, hasRoot := users.User(auth.Root); !hasRoot || users.Enabled() {
+		return ""
+	}
+	if s.set.TLS.TrustedCAFile != "" && !s.set.TLS.ClientCertAuth {
+		return "clients would need a password, because their certificates name no users: set --client-cert-auth"
+	}
+	return s.api.LockoutRisk()
+}
+
 // describeProtection adds the facts that no metric has.
 func (s *Server) describeProtection(n *health.Node) {
 	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
 	s.describeSpace(n)
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.LockedOut = s.api.LocksOutAPIServer()
+	n.LockoutRisk = s.lockoutRisk()
 	n.Purge = s.backend.newest().purger.Describe()
 	n.Origin = s.set.backups.Origin()
 	n.CrashLoop = s.crashLoop()

@@ -121,14 +121,8 @@ const gatewayKey = "grpcgateway-accept"
 // certificateCaller returns the user that the client's certificate names, at an auth
 // revision. The caller is unknown if no certificate identifies the client.
 func (s *Server) certificateCaller(ctx context.Context, revision int64) auth.Caller {
-	if !s.authn.ClientCertAuth || ctx.Value(peerKey{}) != nil || len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0 {
-		return auth.Caller{}
-	}
-	if p, _ := peer.FromContext(ctx); p != nil {
-		info, _ := p.AuthInfo.(credentials.TLSInfo)
-		if name, ok := commonName(&info.State); ok {
-			return auth.Caller{Known: true, User: name, Revision: revision}
-		}
+	if who := s.identityOf(ctx); who.NamesUser && ctx.Value(peerKey{}) == nil {
+		return auth.Caller{Known: true, User: who.CommonName, Revision: revision}
 	}
 	return auth.Caller{}
 }
@@ -182,7 +176,6 @@ func addressOf(ctx context.Context) string {
 // already done. It passes their TLS state to gRPC.
 type tlsPassthrough struct {
 	credentials.TransportCredentials
-	ignoreTLS bool // certificates do not name users
 	// admit is told whom the certificate of a connection names; nil on the server for nodes.
 	admit func(conn net.Conn, user string) (net.Conn, error)
 }
@@ -190,7 +183,7 @@ type tlsPassthrough struct {
 // ServerHandshake implements credentials.TransportCredentials.
 func (c tlsPassthrough) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
-	if !ok || c.ignoreTLS {
+	if !ok {
 		return poolReads(signalClose(conn)), nil, nil
 	}
 	state := secure.ConnectionState()
@@ -296,8 +289,5 @@ func (s *Server) PeerOptions() []grpc.ServerOption {
 		}),
 	}, s.GRPCOptions()...)
 	opts = append(opts, grpc.NumStreamWorkers(peerWorkers))
-	if s.cfg.Auth.ClientCertAuth {
-		opts = append(opts, grpc.Creds(tlsPassthrough{}))
-	}
-	return opts
+	return append(opts, grpc.Creds(tlsPassthrough{}))
 }

@@ -24,6 +24,7 @@ type connAddr struct {
 	net.Addr
 	afterClose func(f func()) (stop func() bool)
 	close      func()
+	isClosed   func() bool
 	unread     atomic.Int64 // bytes: see watchUnread
 }
 
@@ -31,6 +32,7 @@ func signalClose(conn net.Conn) net.Conn {
 	open, cancel := context.WithCancel(context.Background())
 	afterClose := func(f func()) func() bool { return context.AfterFunc(open, f) }
 	addr := &connAddr{Addr: conn.LocalAddr(), afterClose: afterClose, close: func() { _ = conn.Close() }} // gRPC notices, and calls Close
+	addr.isClosed = func() bool { return open.Err() != nil }
 	return &signalingConn{conn, addr, cancel}
 }
 

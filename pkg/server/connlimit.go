@@ -15,7 +15,7 @@ const connectionBytes = 56 << 10
 // It refuses one for which the user has no memory left. A connection whose user is
 // known only by the token of its requests does not count.
 func (s *Server) admitConnection(conn net.Conn, user string) (net.Conn, error) {
-	if user == "" || !s.authEnabled() {
+	if user == "" || !s.authn.ClientCertAuth || !s.authEnabled() {
 		return conn, nil
 	}
 	open := s.cfg.Open

@@ -22,8 +22,10 @@ const (
 // apiServerKeys are parts of the keys that kube-apiserver and k3s use by themselves, under any prefix. A person who
 // forgets to log in asks for other keys.
 var apiServerKeys = [][]byte{
-	[]byte("/leases/kube-system/apiserver-"), []byte("/masterleases/"), []byte("/registry/health"), []byte("compact_rev_key"),
+	[]byte("/leases/kube-system/apiserver-"), []byte("/masterleases/"), []byte("/registry/health"), compactKey,
 }
+
+var compactKey = []byte("compact_rev_key")
 
 // lockout notices a kube-apiserver that authentication refuses. It cannot log in with a password.
 type lockout struct {
@@ -59,7 +61,10 @@ func isDenial(err error) bool {
 	return errors.Is(err, rpctypes.ErrGRPCPermissionDenied) || errors.Is(err, rpctypes.ErrGRPCUserEmpty)
 }
 
-func isFromAPIServer(req any) bool {
+func isFromAPIServer(req any) bool { return apiServerKey(req) != nil }
+
+// apiServerKey returns the key that shows a request to be a kube-apiserver's, or nil.
+func apiServerKey(req any) []byte {
 	var key []byte
 	switch r := req.(type) {
 	case *pb.RangeRequest:
@@ -70,7 +75,10 @@ func isFromAPIServer(req any) bool {
 		}
 	}
 	isK3s := bytes.HasPrefix(key, []byte("/bootstrap")) // it reads this before it starts kube-apiserver
-	return isK3s || slices.ContainsFunc(apiServerKeys, func(part []byte) bool { return bytes.Contains(key, part) })
+	if isK3s || slices.ContainsFunc(apiServerKeys, func(part []byte) bool { return bytes.Contains(key, part) }) {
+		return key
+	}
+	return nil
 }
 
 // LocksOutAPIServer reports whether authentication has recently refused a kube-apiserver.

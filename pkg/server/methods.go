@@ -27,6 +27,8 @@ import (
 //	                requires a leader and there is none
 //	routeRead       lets the leader answer it instead, while       relayed
 //	                this node is behind (relay.go)
+//	beforeAuth      looks for lockouts, if authentication is off   withoutAuth
+//	                (authenable.go)
 //	withAuth        checks the caller's permissions, if            perms
 //	                authentication is on (authcheck.go)
 //	admit           refuses a large request if memory is short;    size, large
@@ -59,6 +61,9 @@ func (s *Server) serve(ctx context.Context, m *method, req any, handler grpc.Una
 // serveHere takes the steps from withAuth to the handler.
 func (s *Server) serveHere(ctx context.Context, m *method, req any, handler grpc.UnaryHandler) (any, error) {
 	if m.perms.needs == nil || !s.authEnabled() {
+		if err := s.beforeAuth(ctx, m, req); err != nil {
+			return nil, err
+		}
 		resp, err := s.admit(ctx, m, req, s.routeToLeader(m, handler))
 		if !isOldRevision(err) || m.perms.needs == nil {
 			return resp, err
@@ -110,6 +115,7 @@ type method struct {
 	name string // the full name, which is the row's key
 
 	perms        *permissions            // what callers need; every row must have it
+	withoutAuth  step                    // what the client's own server checks while authentication is off
 	learner      requests                // that a learner answers; it refuses all others
 	relayed      requests                // reads that the leader answers while this node is behind
 	size         func(req any) int       // roughly the memory that a request takes; nil: requests are always small
@@ -209,7 +215,7 @@ var methods = named(map[string]*method{
 	pb.Maintenance_MoveLeader_FullMethodName: {perms: rootRole, sideEffects: true},
 	pb.Maintenance_Downgrade_FullMethodName:  {perms: rootRole},
 
-	pb.Auth_AuthEnable_FullMethodName:           {perms: rootRole, leader: empty[pb.AuthEnableResponse], changes: otherData},
+	pb.Auth_AuthEnable_FullMethodName:           {perms: rootRole, withoutAuth: checkEnable, leader: empty[pb.AuthEnableResponse], changes: otherData},
 	pb.Auth_AuthDisable_FullMethodName:          {perms: rootRole, leader: empty[pb.AuthDisableResponse], changes: otherData},
 	pb.Auth_AuthStatus_FullMethodName:           {perms: anyone},
 	pb.Auth_Authenticate_FullMethodName:         {perms: unchecked, leader: empty[pb.AuthenticateResponse], local: of(hasPassword), changes: otherData},

@@ -48,7 +48,7 @@ func (s *Server) GRPCOptions() []grpc.ServerOption {
 			PermitWithoutStream: false,
 		}),
 		grpc.ForceServerCodecV2(codec),
-		grpc.Creds(tlsPassthrough{ignoreTLS: !s.cfg.Auth.ClientCertAuth, admit: s.admitConnection}),
+		grpc.Creds(tlsPassthrough{admit: s.admitConnection}),
 		grpc.ChainUnaryInterceptor(s.interceptUnary),
 		grpc.ChainStreamInterceptor(s.interceptStream),
 	}

@@ -191,6 +191,9 @@ type Config struct {
 	Logger *logrus.Entry
 
 	Auth AuthConfig
+
+	// OtherAPIServers returns Server.APIServers of the other servers of the data. It may be nil.
+	OtherAPIServers func(context.Context) []APIServer
 }
 
 func (c *Config) setDefaults() error {
@@ -252,6 +255,7 @@ type Server struct {
 	node              *forward.Node
 	authn             *authenticator
 	lockout           lockout
+	apiServers        apiServers
 	refusalLog        logLimiter             // of refused requests
 	invalidTokenLog   logLimiter             // of invalid tokens
 	slowLog           logLimiter             // of slow requests

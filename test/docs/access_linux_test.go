@@ -86,13 +86,16 @@ func TestAuthPage(t *testing.T) {
 
 	next := page.Steps(t, "Turn it on")
 	s.Do(next())
-	s.Do(next())
-	enable := next()
+	addUsers, enable := next(), next()
+	s.Do(addUsers.With("root kube-apiserver;", "root;", "User kube-apiserver created\nRole root is granted to user kube-apiserver\n", ""))
+	s.Until("kubectl get --raw /readyz/etcd")
+	refused(enable.Text, `no user is named "kube-apiserver"`)
+	s.Do(docspage.Block{Text: addUsers.With("root kube-apiserver;", "kube-apiserver;").Text})
 	s.Do(enable)
 	s.Await(next())
 	s.Refuses(etcdctlOnSocket+"get a", "user name is empty")
 
-	// The mistake that the page warns of, and its way out.
+	// A later mistake, and the page's way out.
 	s.Do(docspage.Block{Text: "etcdctl user revoke-role kube-apiserver root"})
 	s.Refuses("kubectl create configmap locked", "permission denied")
 	s.Do(next())

@@ -1,0 +1,194 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/pkg/auth"
+)
+
+// Unlike etcd, keelson refuses to turn authentication on if that would lock out a kube-apiserver, or leave the
+// caller no way to turn it off again. The server that gets the request decides, since only it sees the caller's certificate.
+
+// APIServer is a kube-apiserver that has recently used a server.
+type APIServer = health.APIServer
+
+// apiServers remembers who has sent kube-apiserver's requests while authentication is off.
+type apiServers struct {
+	mu   sync.Mutex
+	seen map[health.Identity]sighting // mu
+}
+
+type sighting struct {
+	key  string
+	conn *connAddr // may be nil
+	at   time.Time
+}
+
+// note records a request. A client that has disconnected counts until another is seen, as after a restart with new flags.
+func (a *apiServers) note(who health.Identity, latest sighting) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	maps.DeleteFunc(a.seen, func(_ health.Identity, s sighting) bool {
+		return latest.at.Sub(s.at) >= lockoutRetry || s.conn != nil && s.conn.isClosed()
+	})
+	if a.seen == nil {
+		a.seen = map[health.Identity]sighting{}
+	}
+	latest.key = cmp.Or(a.seen[who].key, latest.key) // an instance publishes each change of its facts
+	a.seen[who] = latest
+}
+
+func (a *apiServers) list(now time.Time) (all []APIServer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for who, s := range a.seen {
+		if now.Sub(s.at) < lockoutRetry {
+			all = append(all, APIServer{Identity: who, Key: s.key})
+		}
+	}
+	slices.SortFunc(all, func(a, b APIServer) int { return strings.Compare(a.CommonName, b.CommonName) })
+	return all
+}
+
+// beforeAuth takes the place of withAuth while authentication is off.
+func (s *Server) beforeAuth(ctx context.Context, m *method, req any) error {
+	if key := apiServerKey(req); key != nil && ctx.Value(peerKey{}) == nil && !isFromGateway(ctx) {
+		if !bytes.Contains(key, compactKey) { // a kube-apiserver that may not compact still serves
+			s.apiServers.note(s.identityOf(ctx), sighting{string(key), connOf(ctx), time.Now()})
+		}
+	}
+	if m.withoutAuth == nil || ctx.Value(peerKey{}) != nil {
+		return nil
+	}
+	return m.withoutAuth(ctx, s, req)
+}
+
+func isFromGateway(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, gatewayKey)) > 0
+}
+
+// identityOf returns what the connection of a client says about it.
+func (s *Server) identityOf(ctx context.Context) (who health.Identity) {
+	if p, _ := peer.FromContext(ctx); p != nil && !isFromGateway(ctx) {
+		info, _ := p.AuthInfo.(credentials.TLSInfo)
+		who.CommonName, who.HasCertificate = commonName(&info.State)
+	}
+	who.NamesUser = who.HasCertificate && s.authn.ClientCertAuth
+	return who
+}
+
+// APIServers returns the kube-apiservers that have recently used this server, while authentication is off.
+func (s *Server) APIServers() []APIServer {
+	if s.authEnabled() {
+		return nil
+	}
+	return s.apiServers.list(time.Now())
+}
+
+// LockoutRisk says why this server would refuse a kube-apiserver once authentication is on, or returns "".
+func (s *Server) LockoutRisk() string {
+	return apiServerObstacle(s.data.Newest().Store.Auth(), s.APIServers())
+}
+
+// checkEnable refuses an AuthEnable that would lock someone out.
+func checkEnable(ctx context.Context, s *Server, _ any) error {
+	if err := s.fence(ctx); err != nil { // the users may have been added through another server
+		return err
+	}
+	users := s.data.Newest().Store.Auth()
+	if records, _ := users.Enable(); len(records) == 0 { // the handler answers as etcd does
+		return nil
+	}
+	refuse := func(reason string) error {
+		return status.Error(codes.FailedPrecondition, "keelson: authentication stays off: "+reason+" (docs/auth.md)")
+	}
+	caller := s.identityOf(ctx)
+	if why := s.authn.callerObstacle(users, caller); why != "" {
+		return refuse("you could not turn it off again, because " + why)
+	}
+	clients := s.APIServers()
+	if s.cfg.OtherAPIServers != nil {
+		clients = append(clients, s.cfg.OtherAPIServers(ctx)...)
+	}
+	if why := apiServerObstacle(users, clients); why != "" {
+		return refuse(why)
+	}
+	if why := obstacle(users, caller, auth.Request{Level: auth.RootRole}); why != "" && caller.HasCertificate {
+		s.log.Warn("the client that turns authentication on will need root's password, because " + why)
+	}
+	return nil
+}
+
+// callerObstacle says why a caller could not manage the users once authentication is on, or returns "".
+func (a *authenticator) callerObstacle(users *auth.State, caller health.Identity) string {
+	why := obstacle(users, caller, auth.Request{Level: auth.RootRole})
+	named, isUser := users.User(caller.CommonName)
+	switch {
+	case isUser && named.NoPassword && !caller.NamesUser: // that user was made for this certificate
+		return why
+	case a.admitsRoot(users):
+		return ""
+	case caller.HasCertificate:
+		return why
+	case a.ClientCertAuth: // whoever has the CA can issue root's certificate
+		return ""
+	}
+	return "root could log in neither with a password nor with a certificate: give root a password, or set --client-cert-auth"
+}
+
+// admitsRoot reports whether a user with the role root can get a token.
+func (a *authenticator) admitsRoot(users *auth.State) bool {
+	if a.kind == auth.JWT {
+		if _, err := a.signer.Sign(auth.Root, users.Revision()); errors.Is(err, auth.ErrVerifyOnly) { // another program signs them
+			return true
+		}
+	}
+	return a.kind != auth.NoTokens && slices.ContainsFunc(users.Users(), func(name string) bool {
+		u, _ := users.User(name)
+		return !u.NoPassword && users.HasRole(name, auth.Root)
+	})
+}
+
+func apiServerObstacle(users *auth.State, clients []APIServer) string {
+	for _, c := range clients {
+		keys := []auth.Access{{Key: []byte(c.Key)}, {Key: []byte(c.Key), Write: true}}
+		if why := obstacle(users, c.Identity, auth.Request{Keys: keys}); why != "" {
+			return strings.TrimSpace("a kube-apiserver "+c.Where) + " would be locked out, because " + why
+		}
+	}
+	return ""
+}
+
+// obstacle says why a client without a token would be refused a request once authentication is on, and how to fix that.
+// It returns "" if the client would be served.
+func obstacle(users *auth.State, who health.Identity, needs auth.Request) string {
+	needs.Caller = auth.Caller{Known: true, User: who.CommonName, Revision: users.Revision()}
+	_, isUser := users.User(who.CommonName)
+	switch {
+	case !who.HasCertificate:
+		return "it has no client certificate: connect it over TLS, with the certificate of a user"
+	case !who.NamesUser:
+		return "certificates name no users on that server: set --client-cert-auth on every server, and restart them"
+	case !isUser:
+		return fmt.Sprintf("no user is named %q, as the certificate is: add that user, and grant it the role root", who.CommonName)
+	case users.IfEnabled().Check(&needs, nil) != nil:
+		return fmt.Sprintf("the user %q lacks rights: grant it the role root", who.CommonName)
+	}
+	return ""
+}
