@@ -64,27 +64,17 @@ func (p Place) Directory() string { return string(p) }
 
 // Validate implements driver.Location.
 func (p Place) Validate(cfg *driver.Config) error {
-	_, err := p.isNode(cfg)
+	_, err := cluster.Is(string(p), cfg)
 	if errors.Is(err, layout.ErrRestoring) {
 		return nil // an import of etcd's data resumes before Open, which reports any other case
 	}
 	return err
 }
 
-// isNode reports whether the server is a cluster node. Even the only node refuses lazy sync: others
-// can join it at any time, and Raft must not lose an entry.
-func (p Place) isNode(cfg *driver.Config) (bool, error) {
-	node, err := cluster.Is(string(p), cfg)
-	if err == nil && node && cfg.LazySync > 0 {
-		err = errors.New("--lazy-sync is only for a single server without Raft, and this is a cluster node: remove --lazy-sync. Peer flags such as --listen-peer-urls and --initial-cluster make even one server a node, and its data directory remains a node's")
-	}
-	return node, err
-}
-
 // Open implements driver.Location. It changes nothing until it has found that no file is lost.
 // The backend's own Open then locks the directory.
 func (p Place) Open(ctx context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
-	node, err := p.isNode(cfg)
+	node, err := cluster.Is(string(p), cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", driver.ErrConfig, err)
 	}

@@ -110,7 +110,7 @@ type Config struct {
 	Waived []string
 
 	// LazySync is how long lease renewals and Events may stay unsynced after they are acknowledged
-	// (--lazy-sync). It is for a single server with a data directory; 0 syncs every write.
+	// (--lazy-sync). It has an effect only on a single server with a data directory; 0 syncs every write.
 	LazySync time.Duration
 
 	WatchProgressNotifyInterval time.Duration // --watch-progress-notify-interval
@@ -375,11 +375,9 @@ func (s *settings) validateData() error {
 	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
 	s.data.Actions, s.data.Host = s.actions, s.Host
 	s.data.S3 = service.S3Options(s.Host, &s.Backup)
-	switch s.data.LazySync = s.LazySync; {
-	case s.LazySync < 0:
+	s.data.LazySync = s.LazySync
+	if s.LazySync < 0 {
 		return fmt.Errorf("--lazy-sync %s is negative: use a time such as 1m, or 0 to sync every write", s.LazySync)
-	case s.LazySync > 0 && s.place.Directory() == "":
-		return fmt.Errorf("--lazy-sync is only for a single server on SQLite, not for %s: remove it", s.place)
 	}
 	return s.place.Validate(&s.data)
 }

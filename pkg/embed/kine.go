@@ -1,7 +1,6 @@
 package embed
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -52,9 +51,7 @@ func (c Config) resolveKine() (takeover.Endpoint, *settings, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: kine's endpoint: %w", ErrConfig, err)
 	}
-	if c.Datastore = takeover.StandIn; strings.HasPrefix(cmp.Or(c.Kine.Endpoint, "sqlite://"), "sqlite://") {
-		c.LazySync = min(c.LazySync, 0)
-	}
+	c.Datastore = takeover.StandIn
 	set, err := c.withKineDefaults().resolve()
 	return kine, set, err
 }

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
@@ -73,21 +74,32 @@ func TestLazySyncPowerCut(t *testing.T) {
 	expectKeys(t, clientOf(t, s), revision, "/registry/events/shipped", "a", "b")
 }
 
-func TestLazySyncRefused(t *testing.T) {
+// A server that has moved to another kind of datastore may still have the settings of the earlier kind.
+func TestSettingsOfAnotherDatastore(t *testing.T) {
 	t.Parallel()
-	for want, cfg := range map[string]Config{
-		"is negative":       {LazySync: -time.Second},
-		"is a cluster node": {LazySync: time.Second, Cluster: ClusterConfig{ListenPeerURLs: []string{"http://127.0.0.1:0"}}},
-		"on SQLite":         {LazySync: time.Second, Datastore: "postgres:///keelson?host=" + t.TempDir()},
-	} {
-		cfg.DataDir, cfg.Logger = testaid.ShortDir(t), testaid.NoLog()
-		cfg.ListenClientURLs = []string{"unix://" + cfg.DataDir + "/k.sock"}
-		s, err := Start(testaid.Context(t), cfg)
-		if err == nil {
-			err = s.Close()
+	tuned := ClusterConfig{
+		ElectionTimeout: 5 * time.Second, HeartbeatInterval: time.Second / 2, SnapshotCount: 7, CorruptCheckTime: time.Hour, WALDir: "/nowhere",
+	}
+	for _, datastore := range []string{"sqlite", "postgres://keelson@127.0.0.1/keelson", "mysql://keelson@127.0.0.1/keelson"} {
+		cfg := Config{DataDir: testaid.ShortDir(t), Datastore: datastore, LazySync: time.Minute, Cluster: tuned}
+		if err := cfg.Validate(); err != nil {
+			t.Errorf("%s: %v", datastore, err)
 		}
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+		cfg.Cluster.ListenPeerURLs = []string{"http://127.0.0.1:0"}
+		if err := cfg.Validate(); errors.Is(err, ErrConfig) != (datastore != "sqlite") {
+			t.Errorf("%s with a peer URL: %v", datastore, err)
+		}
+	}
+	if err := (Config{DataDir: testaid.ShortDir(t), LazySync: -time.Second}).Validate(); !errors.Is(err, ErrConfig) {
+		t.Errorf("a negative time: %v", err)
+	}
+	for isNode, cfg := range map[bool]Config{false: {}, true: nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)} {
+		cfg.LazySync = time.Minute
+		s, logged := start(t, cfg)
+		_, defers := s.backend.newest().data.(driver.LazyLog)
+		warns := slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "--lazy-sync") })
+		if defers == isNode || warns != isNode {
+			t.Errorf("as a node: %t; it defers syncs: %t; it warns: %t", isNode, defers, warns)
 		}
 	}
 }

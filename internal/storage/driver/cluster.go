@@ -165,16 +165,22 @@ func (c *ClusterConfig) FlagsForNodes() (flags []string) {
 	return flags
 }
 
-// CheckShared refuses the settings of a cluster node for a shared database, which needs
-// no cluster. name is the kind of the database.
+// formsCluster are the FlagsForNodes that ask for a cluster. The others only tune one, so any server may keep them.
+var formsCluster = []string{
+	"--listen-peer-urls", "--initial-advertise-peer-urls", "--join", "--cluster-size", "--discovery-srv", "--initial-cluster-state",
+}
+
+// CheckShared refuses the settings that ask for a cluster, which a shared database does not need. It accepts
+// all that a single server does. name is the kind of the database.
 func (c *ClusterConfig) CheckShared(name string) error {
-	switch flags := c.FlagsForNodes(); {
+	flags := slices.DeleteFunc(c.FlagsForNodes(), func(flag string) bool { return !slices.Contains(formsCluster, flag) })
+	switch {
 	case c.ForceNewCluster:
 		return errors.New("--force-new-cluster is for a surviving node of a cluster, and a shared database has no nodes: remove the flag")
 	case c.InitialCluster != "":
 		return fmt.Errorf("--initial-cluster is for SQLite: several keelson servers on one %s database need no cluster of their own: remove the flag", name)
 	case len(flags) > 0:
-		return fmt.Errorf("%s is for a cluster node: several keelson servers on one %s database need no cluster of their own: remove the flag", flags[0], name)
+		return fmt.Errorf("several keelson servers on one %s database need no cluster of their own: remove %s", name, strings.Join(flags, ", "))
 	}
 	return nil
 }

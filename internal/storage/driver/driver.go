@@ -104,7 +104,7 @@ type Config struct {
 	// OnWait, if set, is told each time that a starting server cannot join its cluster or reach its backup yet.
 	OnWait func(why error)
 
-	// LazySync is --lazy-sync. Only a data directory supports it, and its log is then a LazyLog.
+	// LazySync is --lazy-sync. A single server's data directory supports it, and its log is then a LazyLog. Others ignore it.
 	LazySync time.Duration
 }
 
