@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -20,10 +21,17 @@ func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
 	}
 	if n.set.TokenFile != "" { // for a Visitor
 		remove := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.RemoveMember(ctx, p.ID) }
-		settings := func(context.Context, profile) (profile, error) { return profile{Settings: n.set.Shared}, nil }
-		methods = append(methods, raftpeer.Method(methodRemove, remove), raftpeer.Method(methodSettings, settings))
+		methods = append(methods, raftpeer.Method(methodRemove, remove), raftpeer.Method(methodSettings, n.tellSettings))
 	}
 	raftpeer.Serve(s, joinService, methods...)
+}
+
+func (n *Node) tellSettings(ctx context.Context, _ profile) (profile, error) {
+	settings := maps.Clone(n.set.Shared)
+	if data, err := n.server.Serving(ctx); err == nil && settings != nil && data.Auth().Enabled() {
+		settings[clusterspec.NeedsLogin] = "true"
+	}
+	return profile{Settings: settings}, nil
 }
 
 func (n *Node) describe(ctx context.Context, caller profile) (profile, error) {

@@ -107,9 +107,24 @@ func isSSH(text string) bool {
 	return strings.Contains("\n"+text, "\nssh-ed25519 ") || strings.Contains("\n"+text, "\nssh-rsa ")
 }
 
+// Files returns the items of encryptTo that name files.
+func Files(encryptTo string) (paths []string) {
+	for item := range strings.SplitSeq(encryptTo, ",") {
+		if item = secretfile.Trim(item); item != "" && isFile(item) {
+			paths = append(paths, item)
+		}
+	}
+	return paths
+}
+
+func isFile(item string) bool {
+	isPublic := strings.HasPrefix(item, "age1") && !strings.ContainsAny(item, "./")
+	return !isPublic && !IsPrivate(item) && !isSSH(item)
+}
+
 func parseRecipients(item string) ([]age.Recipient, error) {
 	text := item
-	if !IsPrivate(item) && !isSSH(item) && (!strings.HasPrefix(item, "age1") || strings.ContainsAny(item, "./")) {
+	if isFile(item) {
 		var err error
 		if text, err = secretfile.Read(item); err != nil {
 			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)

@@ -80,6 +80,9 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
 		ConfigFile: flags.Config.ConfigFile, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
 		HasSetting: func(name string) bool { return isChosen(flags, name) },
+		IsDenied: func(ctx context.Context, path string) bool {
+			return errors.Is(service.CanRead(ctx, path), installed.ErrDenied)
+		},
 		CheckBucket: func(ctx context.Context, added [][2]string, credentials, ca string) error {
 			return checkBucket(ctx, service, added, credentials, ca)
 		},

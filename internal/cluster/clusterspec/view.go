@@ -44,13 +44,20 @@ var SharedSettings = []string{
 	"snapshot-schedule", "snapshot-dir", "snapshot-retention", "snapshot-s3-endpoint", "snapshot-s3-region",
 	"snapshot-s3-path-style", "snapshot-s3-host-style", "snapshot-s3-sse", "snapshot-s3-ca-file", "backup-encrypt-to",
 	"continuous-backup", "continuous-backup-interval", "continuous-backup-lazy-interval", "continuous-backup-retention",
+	"backup-identity-file", "snapshot-s3-env-file", "auth-token",
 }
+
+// RestoreIfEmpty is the setting that a new node turns off if it has to encrypt backups that it cannot decrypt.
+const RestoreIfEmpty = "restore-if-empty"
 
 // ErrInherited ends the start of a node that has stored such settings. It must read them, and start again.
 var ErrInherited = errors.New("this node has taken over the cluster's settings")
 
 // HasS3Keys is a key of View.Settings if the member has static credentials.
 const HasS3Keys = "has-s3-keys"
+
+// NeedsLogin is a key of View.Settings if authentication is on.
+const NeedsLogin = "needs-login"
 
 // PilesUp reports whether one more voter, beside those that are down, would leave a cluster that cannot lose a node.
 // Replacing machines one at a time would then end without a majority.

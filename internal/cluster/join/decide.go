@@ -17,6 +17,7 @@ import (
 // The refusals of New. Each comes with its advice.
 const (
 	ErrNoToken     advice.Code = "no-token"
+	ErrNoFile      advice.Code = "no-file"
 	ErrNoAddress   advice.Code = "no-address"
 	ErrNoCluster   advice.Code = "no-cluster-answers"
 	ErrNoMajority  advice.Code = "no-majority"

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
@@ -46,24 +47,51 @@ func (p *Plan) startFirst(ctx context.Context) error {
 	return err
 }
 
+const (
+	encryptKey  = "backup-encrypt-to"
+	identityKey = "backup-identity-file"
+	s3FileKey   = "snapshot-s3-env-file"
+)
+
 // sharedSettings returns the changes to the settings that all nodes should have alike.
-func (p *Plan) sharedSettings() (changed [][2]string, _ error) {
+func (p *Plan) sharedSettings() (changed [][2]string) {
 	for _, key := range clusterspec.SharedSettings {
 		value, now := p.Setting(key), p.Setting(key)
-		if shared, ok := p.Settings[key]; ok && p.Job == JobAdd && !p.HasSetting(key) {
-			value = shared
+		if p.inherits(key) {
+			value = p.Settings[key]
 		}
 		if key == "listen-metrics-urls" {
 			value = p.onThisMachine(value)
-		}
-		if strings.HasSuffix(key, "-file") && value != "" && !exists(p.Root+value) {
-			return nil, ErrNoToken.Errorf("the cluster's %s, %s, is missing: copy it from a member", key, value)
 		}
 		if value != now {
 			changed = append(changed, [2]string{key, value})
 		}
 	}
-	return changed, nil
+	if p.needsPrivateKey() && p.after(changed, identityKey) == "" { // the cluster keeps that key off its servers
+		changed = append(changed, [2]string{clusterspec.RestoreIfEmpty, "false"})
+	}
+	return changed
+}
+
+// inherits reports whether the node takes the cluster's value of a setting. It is not asked for a secret that it can do without.
+func (p *Plan) inherits(key string) bool {
+	shared, isShared := p.Settings[key]
+	switch {
+	case !isShared || p.Job != JobAdd || p.HasSetting(key):
+		return false
+	case key == identityKey:
+		return p.needsPrivateKey() || !p.lacks(shared)
+	case key == s3FileKey:
+		return !p.HasS3Keys
+	}
+	return true
+}
+
+// needsPrivateKey reports whether a new node encrypts with the cluster's key, and would restore those backups at its start.
+func (p *Plan) needsPrivateKey() bool {
+	shared := p.Settings[encryptKey]
+	encrypts := p.Job == JobAdd && shared != "" && shared != protection.None
+	return encrypts && (!p.HasSetting(encryptKey) || p.Setting(encryptKey) == shared) && p.Setting(clusterspec.RestoreIfEmpty) == "true"
 }
 
 // onThisMachine puts this node's address in the place of another machine's, in a list of URLs.
@@ -89,17 +117,14 @@ func Inherit(m *switchover.Machine, peerURL string, shared map[string]string) (e
 	path := filepath.Join(m.DataDir, layout.Inherited)
 	stored, _ := generated.Read(m.ConfigFile) // the server has just read both files
 	before, _ := stored.Inherited(path, nil)
-	changed, err := p.sharedSettings()
-	changed = slices.DeleteFunc(changed, func(setting [2]string) bool {
+	changed := slices.DeleteFunc(p.sharedSettings(), func(setting [2]string) bool {
 		_, isGenerated := stored[setting[0]]
 		_, isStored := before[setting[0]] // storing it again would restart the server forever
 		needsRoot := setting[0] == "snapshot-dir" && p.lacksSnapshotDir(setting[1])
-		return isGenerated || isStored || needsRoot || m.HasSetting(setting[0])
+		isChosen := m.HasSetting(setting[0]) && setting[0] != clusterspec.RestoreIfEmpty // the package's file has that one
+		return isGenerated || isStored || needsRoot || isChosen
 	})
-	if err == nil {
-		err = p.checkStart(changed)
-	}
-	if err != nil {
+	if err := p.checkStart(changed); err != nil {
 		return fmt.Errorf("%s. Then run keelson join on this machine", err.Error())
 	}
 	if len(changed) == 0 {

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -20,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
-	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -71,7 +69,9 @@ func New(ctx context.Context, m *switchover.Machine, r Request, peers func(token
 	if migrated && p.Node.TokenFile != "" {
 		p.planOwnFile()
 	}
-	steps, notes := m.PlanWiring(ctx, switchover.NodeState{Changes: len(p.Steps) > 0, Founds: p.Job == JobFound, Waiting: p.Waiting})
+	steps, notes := m.PlanWiring(ctx, switchover.NodeState{
+		Changes: len(p.Steps) > 0, Founds: p.Job == JobFound, Waiting: p.Waiting, NeedsLogin: p.Settings[clusterspec.NeedsLogin] != "",
+	})
 	p.Steps = append(p.Steps, steps...)
 	p.Notes = append(p.Notes, notes...)
 	return p, nil
@@ -93,7 +93,7 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 	case p.ConfigFile == "":
 		return switchover.ErrLayout.Errorf("the keelson service has no configuration file")
 	case !exists(p.tokenFile()):
-		return ErrNoToken.Errorf("%s is missing: copy it from a member. If there is none, create it with: keelson token > %[1]s", p.tokenFile())
+		return p.errNoToken()
 	}
 	if err := p.observe(ctx); err != nil {
 		return err
@@ -180,14 +180,10 @@ func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
 		}
 	}
 	set("cluster-size", strconv.Itoa(p.size(p.Job, p.Node.ClusterSize)), strconv.Itoa(p.Node.ClusterSize))
-	if now := p.Setting("lazy-sync"); now != "0s" { // a cluster does not support it
+	if now := p.Setting("lazy-sync"); now != "0s" { // it has no effect on a node, and earlier releases refuse it
 		set("lazy-sync", "0s", now)
 	}
-	shared, err := p.sharedSettings()
-	if err != nil {
-		return nil, err
-	}
-	changed = append(changed, shared...)
+	changed = append(changed, p.sharedSettings()...)
 	if len(changed) > 0 || p.Node.TokenFile == "" { // a template may drop it
 		set("token-file", p.tokenFile(), "")
 	}
@@ -196,12 +192,11 @@ func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
 
 // checkStart fails if the service could not work with the changed settings.
 func (p *Plan) checkStart(changed [][2]string) error {
+	if err := p.checkFiles(changed); err != nil {
+		return err
+	}
 	if p.Job != JobAdd {
 		return p.CheckSettings(changed)
-	}
-	usesBucket := slices.ContainsFunc(slices.Collect(maps.Values(p.Settings)), objstore.IsS3)
-	if usesBucket && p.Settings[clusterspec.HasS3Keys] != "" && !p.HasS3Keys {
-		return ErrNoToken.Errorf("this machine lacks the keys of the cluster's bucket: copy %s from a member", switchover.S3EnvFile)
 	}
 	empty := [2]string{"data-dir", filepath.Join(p.DataDir, "none")} // the present data may be damaged
 	return p.CheckSettings(append(slices.Clip(changed), empty))

@@ -61,6 +61,9 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	if err := p.checkPeerPort(ctx); err != nil {
 		return err
 	}
+	if err := p.planAccess(ctx, settings); err != nil {
+		return err
+	}
 	p.add("stop keelson, if it runs", func(ctx context.Context) error { return p.Systemctl(ctx, "stop keelson") })
 	p.planRequest()
 	if len(settings) > 0 {
@@ -177,12 +180,7 @@ func (p *Plan) planAdd() error {
 
 // planSnapshotDir creates the cluster's own folder, which a migration has put below k3s's directory on the other machines.
 func (p *Plan) planSnapshotDir(settings [][2]string) {
-	dir := p.Setting("snapshot-dir")
-	for _, setting := range settings {
-		if setting[0] == "snapshot-dir" {
-			dir = cmp.Or(setting[1], dir)
-		}
-	}
+	dir := p.after(settings, "snapshot-dir")
 	if p.lacksSnapshotDir(dir) {
 		p.add("create "+dir, func(ctx context.Context) error { return p.MakeDirectory(ctx, dir) })
 	}

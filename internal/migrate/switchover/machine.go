@@ -47,6 +47,8 @@ type Machine struct {
 	// CheckBucket fails if the service could not list its snapshots with these further settings. Unless they are empty,
 	// credentials and ca stand for files that are not written yet.
 	CheckBucket func(ctx context.Context, added [][2]string, credentials, ca string) error
+	// IsDenied reports whether the service's user is known to be unable to read a file.
+	IsDenied func(ctx context.Context, path string) bool
 	// HasUser reports whether the machine has an account with this name.
 	HasUser func(name string) bool
 

@@ -7,8 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
@@ -125,10 +128,15 @@ type NodeState struct {
 	Changes bool // there are such steps
 	Founds  bool // they form a cluster, whose data may not show a distribution yet
 	Waiting bool // after them, the node does not serve until others have started
+
+	NeedsLogin bool // the cluster is known to have authentication on
 }
 
 // PlanWiring returns the steps that point Kubernetes on this machine at keelson, and notes for the operator.
 func (m *Machine) PlanWiring(ctx context.Context, node NodeState) (steps []Step, notes []string) {
+	if node.NeedsLogin || m.needsLogin(ctx) {
+		return m.planWithoutSocket(node)
+	}
 	root := os.DirFS(m.Root + "/")
 	switch {
 	case exists(m.Root + apiManifest), exists(m.Root + stoppedAPI):
@@ -162,6 +170,34 @@ func (m *Machine) PlanWiring(ctx context.Context, node NodeState) (steps []Step,
 	return nil, nil
 }
 
+// needsLogin reports whether the service runs, and has authentication on.
+func (m *Machine) needsLogin(ctx context.Context) (enabled bool) {
+	if m.Systemctl(ctx, "is-active keelson") != nil || !exists(strings.TrimPrefix(m.Socket(), "unix://")) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a node without a majority does not answer
+	defer cancel()
+	_ = m.connect(ctx, nil, func(ctx context.Context, s store) error {
+		answer, err := s.AuthStatus(ctx)
+		enabled = err == nil && answer.Enabled
+		return err
+	})
+	return enabled
+}
+
+// planWithoutSocket is PlanWiring while authentication is on. kube-apiserver cannot log in on the socket, so its endpoint is the operator's.
+func (m *Machine) planWithoutSocket(node NodeState) (steps []Step, notes []string) {
+	notes = []string{"Authentication is on, so Kubernetes cannot use the socket, and this command does not connect it. " +
+		"Give this machine's keelson and kube-apiserver their certificates: see docs/tls.md#serve-clients-over-tls."}
+	hasKubernetes := slices.ContainsFunc([]string{apiManifest, stoppedAPI, etcdManifest, k3sData, k0sKubeconfig}, func(path string) bool {
+		return exists(m.Root + path)
+	})
+	if node.Changes && !hasKubernetes && !exists(m.Root+joinGuard) { // the manifests of a migrated cluster mount that file
+		steps = []Step{{"prepare this machine for kubeadm", func(context.Context) error { return wireAll(m.wiringOf(false, true)) }}}
+	}
+	return steps, notes
+}
+
 // wiring starts the API only if it can become ready.
 func (node NodeState) wiring(text string, wire func() error, start func(context.Context) error) []Step {
 	if node.Waiting {
@@ -183,6 +219,9 @@ func (m *Machine) missingWiring(ctx context.Context) []func() error {
 		}
 		return err
 	})
+	if errors.Is(err, rpctypes.ErrUserEmpty) { // a restore has turned authentication on: see planWithoutSocket
+		return m.wiringOf(false, true)
+	}
 	return m.wiringOf(onK3s || err != nil, onKubeadm || err != nil)
 }
 

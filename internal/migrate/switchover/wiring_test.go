@@ -2,9 +2,12 @@ package switchover
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestReadWiring(t *testing.T) {
@@ -35,6 +38,27 @@ func TestReadWiring(t *testing.T) {
 		}
 		if named, _, _ := strings.Cut(ReadWiring(root), " "); named != tt.named {
 			t.Errorf("%v: %q, want %q", tt.files, named, tt.named)
+		}
+	}
+}
+
+// With authentication on, the socket would lock Kubernetes out.
+func TestNoWiringToSocketWithLogin(t *testing.T) {
+	const overTLS = "spec: {containers: [{name: kube-apiserver, command: ['--etcd-servers=" + etcdEndpoint + "']}]}"
+	for name, files := range map[string]map[string]string{
+		"a new machine": {},
+		"k3s":           {k3sData + "/state": ""},
+		"kubeadm":       {apiManifest: overTLS, joinGuard: ""},
+	} {
+		m := &Machine{Root: t.TempDir()}
+		for path, text := range files {
+			testaid.Must(t, write(m.Root+path, text))
+		}
+		steps, notes := m.PlanWiring(t.Context(), NodeState{Changes: true, NeedsLogin: true})
+		testaid.Must(t, RunSteps(t.Context(), steps, func(string) {}))
+		manifest, _ := os.ReadFile(m.Root + apiManifest)
+		if len(notes) != 1 || exists(m.Root+k3sDropIn) || string(manifest) != files[apiManifest] || exists(m.Root+joinGuard) == (name == "k3s") {
+			t.Errorf("%s: %v, %q", name, steps, notes)
 		}
 	}
 }

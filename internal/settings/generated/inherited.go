@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
+	"slices"
 	"syscall"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
@@ -32,7 +33,7 @@ func (s Settings) Inherited(path string, config []byte) (map[string]string, erro
 		return nil, nil
 	}
 	all, values := stored.InEffect(config), map[string]string{}
-	for _, key := range clusterspec.SharedSettings {
+	for _, key := range append(slices.Clip(clusterspec.SharedSettings), clusterspec.RestoreIfEmpty) {
 		if value, ok := all[key]; ok {
 			values[key] = value
 		}
