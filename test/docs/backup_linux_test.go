@@ -81,10 +81,13 @@ func encrypt(t *testing.T, h *docspage.Host) {
 func TestRestorePage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
+	docspage.RunTwice(t, followRestorePage)
+}
+
+func followRestorePage(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/restore.md", "On the same machine", "Choose another backup", "On a new machine", "Rehearse")
-	site := docspage.NewSite(t)
 	h := withBackup(site.Host("cp1", "10.0.0.1"))
-	h.Run("systemctl enable --now keelson")
+	h.StartFirst()
 	h.StartKubernetes()
 	h.Run("kubectl create namespace kept; keelson snapshot save /var/backups/before-upgrade.db")
 	awaitBackup(h, "kept")
@@ -124,14 +127,19 @@ func TestRestorePage(t *testing.T) {
 	h.StartKubernetes()
 	h.Await(check)
 	h.Run("kubectl get namespace last")
+	keepsOptions(h)
 }
 
 // TestRestoreOfCluster takes three nodes back in time, as docs/restore.md says.
 func TestRestoreOfCluster(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
+	docspage.RunTwice(t, restoreCluster)
+}
+
+func restoreCluster(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/restore.md", "A cluster")
-	nodes := newCluster(t)
+	nodes := newClusterAt(site)
 	nodes[1].Run("keelson snapshot save before.db")
 	createNamespace(nodes[0], "mistake")
 	onAll(nodes, docspage.Block{Text: "systemctl stop keelson"})
@@ -142,6 +150,7 @@ func TestRestoreOfCluster(t *testing.T) {
 	hasNamespaces(nodes, "grown")
 	nodes[0].Until("keelson status | grep 'can lose 1 node'")
 	nodes[2].Refuses("keelson get namespace/mistake", "mistake")
+	keepsOptions(nodes...)
 }
 
 // TestDamagePage checks sound data, flips a bit in it, and repairs it.

@@ -12,17 +12,29 @@ import (
 func TestJoinPage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
+	docspage.RunTwice(t, followJoinPage)
+}
+
+func followJoinPage(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/join.md")
-	cp1 := newServer(docspage.NewSite(t))
+	cp1 := newServer(site)
 	nodes := []*docspage.Host{cp1, cp1.Host("cp2", "10.0.0.2"), cp1.Host("cp3", "10.0.0.3")}
 	next := page.Steps(t, "Grow from one node")
 	cp1.Do(next())
-	cp1.Run("for host in cp2 cp3; do scp -p /etc/keelson/s3.env $host:/etc/keelson/; done")
+	copyKeys(cp1, nodes[1])
+	copyKeys(cp1, nodes[2])
 	onAll(nodes, next())
 	cp1.Await(next())
 
-	cp4 := newNode(cp1, 4)
-	cp4.Do(page.Steps(t, "Add or replace a node")())
+	cp4, add := site.Host("cp4", "10.0.0.4"), page.Steps(t, "Add or replace a node")()
+	cp1.Run("scp -p /etc/keelson/token cp4:/etc/keelson/")
+	if site.AllOptions {
+		cp4.Run(`keelson join --yes 10.0.0.1 2>said && exit 1
+			test $(grep -cE '^  /etc/keelson/(backup.pub|backup.key|s3.env) ' said) = 3 && test ! -e /etc/keelson/keelson.yaml.generated`)
+	}
+	copyKeys(cp1, cp4)
+	cp4.Do(add)
+	keepsOptions(cp4)
 	hasNamespaces(append(nodes, cp4), "default")
 	next = page.Steps(t, "Remove a node")
 	cp1.Do(next())
@@ -37,6 +49,7 @@ func TestJoinPage(t *testing.T) {
 	onAll(nodes, renumber)
 	cp1.Until("keelson member list | grep -c ' up .*//10.0.1.' | grep 3")
 	cp1.Do(page.Steps(t, "Repair the wiring")())
+	keepsOptions(nodes...)
 }
 
 // TestStatusPage compares the status of a cluster with the page, and turns each protection off.
@@ -98,10 +111,14 @@ func TestMaintenancePage(t *testing.T) {
 func TestLostNodes(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
+	docspage.RunTwice(t, loseNodes)
+}
+
+func loseNodes(t *testing.T, site *docspage.Site) {
 	const replace, damaged, majority, all = "Replace a lost node", "A damaged node", "When the majority is lost for good", "When all nodes are lost"
 	page := docspage.Open(t, "docs/cluster-recovery.md", "Lost nodes", replace, damaged, majority, all)
 	page.Leave(t, "TestGuide of test/controlplanes does", majority, "keelson restore")
-	nodes := newCluster(t)
+	nodes := newClusterAt(site)
 	cp1, cp2 := nodes[0], nodes[1]
 
 	nodes[2].PowerOff()
@@ -142,6 +159,7 @@ func TestLostNodes(t *testing.T) {
 	onAll(nodes[1:], rejoin)
 	cp1.Await(check)
 	hasNamespaces(nodes, "grown", "recovered")
+	keepsOptions(nodes...)
 }
 
 // TestRescueWithPackage continues with the database of a last node whose Raft log is gone.

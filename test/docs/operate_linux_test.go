@@ -29,57 +29,99 @@ func TestDiskPage(t *testing.T) {
 	h.Run("test $(stat -c %s /var/lib/keelson/keelson.db) -lt 2000000")
 	h.Run(page.Take(t, "Shrink the database", "etcdctl defrag") + " --endpoints=unix:///run/keelson/keelson.sock")
 
-	h.Run("mkdir /mnt/data; mount -t tmpfs disk /mnt/data")
-	next = page.Steps(t, "Move the data to another disk")
-	for range 3 {
-		h.Do(next())
-	}
-	h.Await(next())
+	moveToAnotherDisk(t, page, h)
 	h.Until("kubectl create namespace moved")
 	awaitBackup(h, "moved")
 	h.Run("test ! -e /var/lib/keelson/keelson.db")
 }
 
-// TestChangeDatastorePage moves a cluster into PostgreSQL and on to a single server, and another one straight to a single server.
-// That server's data is not in the default place. The backup must continue.
+// TestMoveToAnotherDiskWithOptions repeats the last part of TestDiskPage.
+func TestMoveToAnotherDiskWithOptions(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	site := docspage.NewSite(t)
+	site.AllOptions = true
+	h := newServer(site)
+	moveToAnotherDisk(t, docspage.Open(t, "docs/disk.md", anotherDisk), h)
+	createNamespace(h, "moved")
+	awaitBackup(h, "moved")
+	keepsOptions(h)
+}
+
+const anotherDisk = "Move the data to another disk"
+
+func moveToAnotherDisk(t *testing.T, page *docspage.Page, h *docspage.Host) {
+	h.Run("mkdir /mnt/data; mount -t tmpfs disk /mnt/data")
+	next := page.Steps(t, anotherDisk)
+	for range 3 {
+		h.Do(next())
+	}
+	h.Await(next())
+}
+
+// TestChangeDatastorePage moves data along each route. The last server's data is not in the default place, and it has
+// a setting that only a cluster uses. The backup must continue.
 func TestChangeDatastorePage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for _, route := range [][]string{{"postgres", "sqlite"}, {"sqlite"}} {
+	for _, route := range [][]string{{"cluster", "postgres", "sqlite"}, {"cluster", "sqlite"}, {"sqlite", "postgres"}} {
 		t.Run(strings.Join(route, "-"), func(t *testing.T) {
 			t.Parallel()
-			page, nodes := docspage.Open(t, "docs/change-datastore.md"), newCluster(t)
-			next, leaveCluster := page.Steps(t, "Move the data"), page.Steps(t, "Remove a cluster's settings")()
-			save, setAside, settings, restore, start, check := next(), next(), next(), next(), next(), next()
-			disable := docspage.Block{Text: page.Take(t, "Move the data", "systemctl disable")}
-			last := nodes[2]
-			last.Set("data-dir: /mnt/keelson\nelection-timeout: 2000")
-			last.Run("systemctl stop keelson; mv /var/lib/keelson /mnt; systemctl start keelson")
-			for i, to := range route {
-				last.Do(save)
-				onAll(nodes, setAside)
-				if i == 0 {
-					onAll(nodes, leaveCluster)
-				}
-				if to == "postgres" {
-					createDatabase(t, docspage.Open(t, "docs/start/postgres.md", "Create the database"), nodes[0])
-					nodes[0].Run("scp -p /etc/keelson/db-* cp3:/etc/keelson/")
-					onAll(nodes, settings)
-				} else {
-					last.Set("datastore:")
-					onAll(nodes[:2], disable)
-					nodes = nodes[2:]
-				}
-				last.Do(restore)
-				onAll(nodes, start)
-				last.Await(check.With("postgres", to))
-				createNamespace(nodes[0], to)
-				awaitBackup(last, to)
-				last.Run("rm /var/backups/move.db")
-			}
-			hasNamespaces(nodes, append(route, "default", "grown")...)
+			docspage.RunTwice(t, func(t *testing.T, site *docspage.Site) { changeDatastore(t, site, route) })
 		})
 	}
+}
+
+func changeDatastore(t *testing.T, site *docspage.Site, route []string) {
+	const prepare, move = "Prepare the new settings", "Move the data"
+	page := docspage.Open(t, "docs/change-datastore.md", prepare, move)
+	next := page.Steps(t, prepare)
+	copySettings, addDatabase, checkSettings, rehearse := next(), next(), next(), next()
+	next = page.Steps(t, move)
+	save, setAside, apply, restore, start, check := next(), next(), next(), next(), next(), next()
+	disable := docspage.Block{Text: page.Take(t, move, "systemctl disable")}
+	var nodes []*docspage.Host
+	if route[0] == "cluster" {
+		nodes = newClusterAt(site)
+	} else {
+		nodes = append(nodes, newServer(site))
+	}
+	last := nodes[len(nodes)-1]
+	last.Set("data-dir: /mnt/keelson\nelection-timeout: 2000")
+	last.Run("systemctl stop keelson; mv /var/lib/keelson /mnt; systemctl start keelson")
+	for _, to := range route[1:] {
+		staying := []*docspage.Host{last}
+		if to == "postgres" {
+			staying = nodes
+		}
+		onAll(staying, copySettings)
+		if to == "postgres" {
+			createDatabase(t, docspage.Open(t, "docs/start/postgres.md", "Create the database"), nodes[0])
+			for _, h := range nodes[1:] {
+				nodes[0].Run("scp -p /etc/keelson/db-* " + h.Name + ":/etc/keelson/")
+			}
+			onAll(nodes, addDatabase)
+			last.Run("cp /etc/keelson/db-password right; echo wrong >/etc/keelson/db-password")
+			last.Refuses(rehearse.Text, "password authentication failed")
+			last.Run("cp right /etc/keelson/db-password")
+			last.Do(rehearse)
+		}
+		onAll(staying, checkSettings)
+
+		last.Do(save)
+		onAll(nodes, setAside)
+		onAll(staying, apply)
+		onAll(nodes[:len(nodes)-len(staying)], disable)
+		nodes = staying
+		last.Do(restore)
+		onAll(nodes, start)
+		last.Await(check.With("postgres", to))
+		createNamespace(nodes[0], to)
+		awaitBackup(last, to)
+		keepsOptions(nodes...)
+		last.Run("rm /var/backups/move.db")
+	}
+	hasNamespaces(nodes, append([]string{"default"}, route[1:]...)...)
 }
 
 // TestRequirementsPage runs the test of the disk.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
@@ -20,18 +21,48 @@ const withoutOrigins = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
 // from data with a history and snapshots. It then upgrades again.
 func TestReleasedRollback(t *testing.T) {
 	t.Parallel()
-	t.Run("previous", func(t *testing.T) { rollBackTo(t, harness.PreviousBinary(t)) })
-	t.Run("without origins", func(t *testing.T) { rollBackTo(t, harness.ReleasedBinary(t, withoutOrigins)) })
+	t.Run("previous", func(t *testing.T) { rollBackTo(t, harness.PreviousBinary(t), false) })
+	t.Run("without origins", func(t *testing.T) { rollBackTo(t, harness.ReleasedBinary(t, withoutOrigins), false) })
 }
 
-func rollBackTo(t *testing.T, earlier string) {
+// TestRollbackWithOptions does the same with TLS, users, encrypted backups and lazy sync.
+func TestRollbackWithOptions(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	rollBackTo(t, harness.PreviousBinary(t), true)
+}
+
+// turnOptionsOn changes the package's settings, and creates the files that they name unless they exist.
+func (m *machine) turnOptionsOn(address string) {
+	if _, err := os.Stat(m.Path("/etc/keelson/ca.crt")); err != nil {
+		ca := docspage.NewAuthority(m.t)
+		link(m.t, ca.CA, m.Path("/etc/keelson/ca.crt"))
+		ca.Issue(m.Path("/etc/keelson/server.crt"), m.Path("/etc/keelson/server.key"), false, address)
+		ca.Issue(m.Path("root"), m.Path("root.key"), false) // the file's name is the common name
+		m.Run("age-keygen -o /etc/keelson/backup.key && age-keygen -y /etc/keelson/backup.key > /etc/keelson/backup.pub")
+	}
+	m.Run(`sed -i 's|^listen-client-urls.*|&,https://127.0.0.1:2379|' /etc/keelson/keelson.yaml
+		printf '%s: %s\n' >> /etc/keelson/keelson.yaml client-cert-auth true lazy-sync 1m trusted-ca-file /etc/keelson/ca.crt \
+			cert-file /etc/keelson/server.crt key-file /etc/keelson/server.key continuous-backup /var/backups/continuous \
+			backup-encrypt-to /etc/keelson/backup.pub backup-identity-file /etc/keelson/backup.key`)
+	m.Export("export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/keelson/ca.crt ETCDCTL_CERT=root ETCDCTL_KEY=root.key")
+}
+
+func rollBackTo(t *testing.T, earlier string, allOptions bool) {
 	const service = "keelson --config-file=/etc/keelson/keelson.yaml"
 	page, old := docspage.Open(t, "docs/upgrading.md"), docspage.Open(t, "docs/earlier-builds.md", "Downgrade to such a build")
-	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", docspage.Addresses(t, 1)[0])}
-	installSettings(t, m.Machine)
+	address := docspage.Addresses(t, 1)[0]
+	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", address)}
 	m.Link("earlier", earlier)
 	m.standIn("dpkg", "ln -sf earlier bin/keelson")
 	m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock")
+	configure := func() {
+		installSettings(t, m.Machine)
+		if allOptions {
+			m.turnOptionsOn(address)
+		}
+	}
+	configure()
 	wantValues := func(want string) {
 		t.Helper()
 		if got := m.Run("etcdctl get --prefix '' --print-value-only"); got != want {
@@ -40,6 +71,9 @@ func rollBackTo(t *testing.T, earlier string) {
 	}
 
 	m.serve(service + " --snapshot-schedule='@every 1s'")
+	if allOptions {
+		m.Run("etcdctl user add root --no-password && etcdctl user grant-role root root && etcdctl auth enable")
+	}
 	for i := range 3 {
 		m.Run(fmt.Sprint(`etcdctl put \/registry/configmaps/shop/a `, i)) // the backslash tells Run that this is no path
 	}
@@ -58,7 +92,9 @@ func rollBackTo(t *testing.T, earlier string) {
 	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
 		m.Run(edit)
 	}
-	m.systemctl(page.Take(t, "", "systemctl restart"), service)
+	check, restart, _ := strings.Cut(page.Take(t, "Downgrade", "keelson --check-config"), " && ")
+	m.Run(check)
+	m.systemctl(restart, service)
 	m.systemctl(page.Take(t, "", "systemctl stop"), service)
 	m.Run(page.Take(t, "Downgrade", "dpkg "))
 	page.Take(t, "", "systemctl start keelson")
@@ -77,7 +113,7 @@ func rollBackTo(t *testing.T, earlier string) {
 	m.Run(page.Take(t, "Upgrade", "keelson snapshot save") + " --endpoints=$ETCDCTL_ENDPOINTS")
 	page.Leave(t, "test/packages upgrades the package", "Upgrade", "dpkg ")
 	m.Link("keelson", harness.KeelsonBinary(t))
-	installSettings(t, m.Machine)
+	configure()
 	m.systemctl("systemctl restart keelson", service)
 	m.Run(page.Take(t, "Upgrade", "curl "))
 	m.Run(page.Take(t, "Upgrade", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")

@@ -55,6 +55,9 @@ func (s *Site) Host(name, address string) *Host {
 	})
 	h.PowerOn()
 	h.install()
+	if s.AllOptions {
+		h.serveTLS()
+	}
 	return h
 }
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 )
 
-// StartKubernetes runs a real kube-apiserver on keelson's socket, with the unit of docs/kubernetes/systemd.md.
+// StartKubernetes runs a real kube-apiserver on the host's keelson, with the unit of docs/kubernetes/systemd.md.
 // kubectl then works on the host. A host that has /etc/kubernetes keeps its keys.
 func (h *Host) StartKubernetes() {
 	h.t.Helper()
@@ -12,7 +12,7 @@ func (h *Host) StartKubernetes() {
 		kubeadm init phase certs all $version
 		kubeadm init phase kubeconfig super-admin $version
 		install -D /etc/kubernetes/super-admin.conf .kube/config`)
-	h.ConnectKubernetes(socketFlag)
+	h.ConnectKubernetes(h.datastoreFlags())
 }
 
 const socketFlag = "--etcd-servers=unix:///run/keelson/keelson.sock"

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/keelson-io/keelson/test/harness"
@@ -14,11 +15,11 @@ import (
 
 // command returns a command that root runs on the host.
 func (h *Host) command(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "nsenter", append([]string{
+	return exec.CommandContext(ctx, "nsenter", slices.Concat([]string{
 		"--target", h.init, "--all", "env", "--ignore-environment", "--chdir=/root", "HOME=/root", "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
 		"TERM=dumb", "NO_COLOR=1", "SYSTEMD_PAGER=", "SHELL=/bin/bash",
 		"ETCDCTL_COMMAND_TIMEOUT=60s", "ETCDCTL_DIAL_TIMEOUT=60s", // a busy machine may need more than 5 s and 2 s
-	}, args...)...)
+	}, h.profile(), args)...)
 }
 
 // Try runs a script in a new shell, and returns all of its output.

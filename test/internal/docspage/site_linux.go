@@ -27,6 +27,7 @@ const gateway = "10.0.0.100"
 type Site struct {
 	CA         *Authority // every host trusts it
 	Heartbeats atomic.Int64
+	AllOptions bool // hosts serve TLS, clients use it, and StartFirst turns the other options on
 
 	t     testing.TB
 	dir   string
