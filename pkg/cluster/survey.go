@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
@@ -127,6 +128,8 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 		return response, err
 	case s.Code() == codes.Unimplemented:
 		return response, advice.Tag(fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address), errors.ErrUnsupported)
+	case errors.Is(err, rpctypes.ErrGRPCUnhealthy):
+		return response, advice.Tag(fmt.Errorf("%s: %s", address, s.Message()), raftlog.ErrUnhealthy)
 	default:
 		return response, fmt.Errorf("%s: %w", address, late(ctx, limit, errors.New(s.Message())))
 	}

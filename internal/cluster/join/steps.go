@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
@@ -21,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 func (p *Plan) add(text string, do func(context.Context) error) {
@@ -45,7 +47,7 @@ func remove(path string) error {
 
 func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
 	for _, m := range gone {
-		p.add("remove the member "+label(m), func(ctx context.Context) error { return p.peers.Remove(ctx, p.Leader, m.ID) })
+		p.add("remove the member "+label(m), func(ctx context.Context) error { return p.removeMember(ctx, m.ID) })
 	}
 	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
 	takesSeat := p.Job != JobAdd && p.hasMoved() && !p.seated
@@ -61,9 +63,6 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	if err := p.checkPeerPort(ctx); err != nil {
 		return err
 	}
-	if err := p.planAccess(ctx, settings); err != nil {
-		return err
-	}
 	p.add("stop keelson, if it runs", func(ctx context.Context) error { return p.Systemctl(ctx, "stop keelson") })
 	p.planRequest()
 	if len(settings) > 0 {
@@ -72,6 +71,9 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 			text += "\n" + setting[0] + ": " + setting[1]
 		}
 		p.add(text, func(context.Context) error { return p.generate(settings) })
+	}
+	if err := p.planAccess(ctx, settings); err != nil {
+		return err
 	}
 	if takesSeat {
 		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error {
@@ -111,6 +113,16 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	}
 	p.add("enable keelson, and start it at "+p.OwnURL, p.start)
 	return nil
+}
+
+// removeMember waits for a leader that has not been connected to the others for long enough, as after an election.
+func (p *Plan) removeMember(ctx context.Context, id uint64) error {
+	for began := time.Now(); ; {
+		err := p.peers.Remove(ctx, p.Leader, id)
+		if !errors.Is(err, raftlog.ErrUnhealthy) || time.Since(began) > electionTime || !jobs.Sleep(ctx, time.Second) {
+			return err
+		}
+	}
 }
 
 // planOwnFile protects from a template the settings that an earlier release's migration has put into the operator's file.

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
@@ -219,7 +218,7 @@ func (m *Machine) missingWiring(ctx context.Context) []func() error {
 		}
 		return err
 	})
-	if errors.Is(err, rpctypes.ErrUserEmpty) { // a restore has turned authentication on: see planWithoutSocket
+	if err != nil && m.needsLogin(ctx) { // a restore has turned authentication on: see planWithoutSocket
 		return m.wiringOf(false, true)
 	}
 	return m.wiringOf(onK3s || err != nil, onKubeadm || err != nil)
