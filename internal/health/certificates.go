@@ -48,7 +48,8 @@ func (r *Report) judgeLockout(n *Node) {
 				"before authentication is turned on: see docs/auth.md.")
 	}
 	if n.LockoutRisk != "" {
-		r.warn(CodeLockoutRisk, n, "with authentication on, "+n.LockoutRisk+".", "Fix that before you run etcdctl auth enable: see docs/auth.md.")
+		r.warn(CodeLockoutRisk, n, "with authentication on, "+n.LockoutRisk+".",
+			"Fix that before you run etcdctl auth enable: see docs/auth.md.")
 	}
 }
 

@@ -453,7 +453,7 @@ var codeTable = []struct {
 			"Turn authentication off, or give kube-apiserver the client certificate of a user with rights.", "auth.md",
 		},
 		{
-			CodeLockoutRisk, warning, "There is a user `root`, and turning authentication on would lock out certificates or a kube-apiserver.",
+			CodeLockoutRisk, warning, "The user `root` exists, but authentication would lock out certificates or a kube-apiserver.",
 			"Set `client-cert-auth`, and give kube-apiserver the certificate of a user with rights.", "auth.md#turn-it-on",
 		},
 	}},

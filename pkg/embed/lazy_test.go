@@ -78,7 +78,8 @@ func TestLazySyncPowerCut(t *testing.T) {
 func TestSettingsOfAnotherDatastore(t *testing.T) {
 	t.Parallel()
 	tuned := ClusterConfig{
-		ElectionTimeout: 5 * time.Second, HeartbeatInterval: time.Second / 2, SnapshotCount: 7, CorruptCheckTime: time.Hour, WALDir: "/nowhere",
+		ElectionTimeout: 5 * time.Second, HeartbeatInterval: time.Second / 2, SnapshotCount: 7,
+		CorruptCheckTime: time.Hour, WALDir: "/nowhere",
 	}
 	for _, datastore := range []string{"sqlite", "postgres://keelson@127.0.0.1/keelson", "mysql://keelson@127.0.0.1/keelson"} {
 		cfg := Config{DataDir: testaid.ShortDir(t), Datastore: datastore, LazySync: time.Minute, Cluster: tuned}

@@ -81,7 +81,8 @@ func (p *Plan) missingFiles(changed [][2]string) (lines string) {
 // checkFiles names all missing files at once.
 func (p *Plan) checkFiles(changed [][2]string) error {
 	if missing := p.missingFiles(changed); missing != "" {
-		return ErrNoFile.Errorf("this machine lacks files that keelson needs:%s\nCopy them from a member, or from the keys that you saved", missing)
+		return ErrNoFile.Errorf("this machine lacks files that keelson needs:%s\n"+
+			"Copy them from a member, or from the keys that you saved", missing)
 	}
 	return nil
 }

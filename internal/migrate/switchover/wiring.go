@@ -184,7 +184,8 @@ func (m *Machine) needsLogin(ctx context.Context) (enabled bool) {
 	return enabled
 }
 
-// planWithoutSocket is PlanWiring while authentication is on. kube-apiserver cannot log in on the socket, so its endpoint is the operator's.
+// planWithoutSocket is PlanWiring while authentication is on. kube-apiserver cannot log in on the socket,
+// so the operator chooses its endpoint.
 func (m *Machine) planWithoutSocket(node NodeState) (steps []Step, notes []string) {
 	notes = []string{"Authentication is on, so Kubernetes cannot use the socket, and this command does not connect it. " +
 		"Give this machine's keelson and kube-apiserver their certificates: see docs/tls.md#serve-clients-over-tls."}

@@ -57,7 +57,8 @@ func TestNoWiringToSocketWithLogin(t *testing.T) {
 		steps, notes := m.PlanWiring(t.Context(), NodeState{Changes: true, NeedsLogin: true})
 		testaid.Must(t, RunSteps(t.Context(), steps, func(string) {}))
 		manifest, _ := os.ReadFile(m.Root + apiManifest)
-		if len(notes) != 1 || exists(m.Root+k3sDropIn) || string(manifest) != files[apiManifest] || exists(m.Root+joinGuard) == (name == "k3s") {
+		rewired := exists(m.Root+k3sDropIn) || string(manifest) != files[apiManifest]
+		if rewired || len(notes) != 1 || exists(m.Root+joinGuard) == (name == "k3s") {
 			t.Errorf("%s: %v, %q", name, steps, notes)
 		}
 	}

@@ -180,7 +180,8 @@ func (c *ClusterConfig) CheckShared(name string) error {
 	case c.InitialCluster != "":
 		return fmt.Errorf("--initial-cluster is for SQLite: several keelson servers on one %s database need no cluster of their own: remove the flag", name)
 	case len(flags) > 0:
-		return fmt.Errorf("several keelson servers on one %s database need no cluster of their own: remove %s", name, strings.Join(flags, ", "))
+		return fmt.Errorf("several keelson servers on one %s database need no cluster of their own: remove %s",
+			name, strings.Join(flags, ", "))
 	}
 	return nil
 }
