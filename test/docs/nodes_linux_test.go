@@ -188,9 +188,14 @@ func TestRescueWithPackage(t *testing.T) {
 func TestTwoNodesPage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
+	docspage.RunTwice(t, followTwoNodesPage)
+}
+
+func followTwoNodesPage(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/two-nodes.md")
-	cp1 := newServer(docspage.NewSite(t))
+	cp1 := newServer(site)
 	nodes := []*docspage.Host{cp1, withBackup(cp1.Host("cp2", "10.0.0.2"))}
+	copyKeys(cp1, nodes[1])
 	next := page.Steps(t, "Set up keelson")
 	onAll(nodes, next())
 	cp1.Do(next())
@@ -206,4 +211,5 @@ func TestTwoNodesPage(t *testing.T) {
 		hasNamespaces(nodes, "default")
 	}
 	nodes[0].Await(healthy)
+	keepsOptions(nodes...)
 }

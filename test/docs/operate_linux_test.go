@@ -85,6 +85,7 @@ func changeDatastore(t *testing.T, site *docspage.Site, route []string) {
 		nodes = newClusterAt(site)
 	} else {
 		nodes = append(nodes, newServer(site))
+		site.Host("cp2", "10.0.0.2") // the guide for PostgreSQL copies its files there
 	}
 	last := nodes[len(nodes)-1]
 	last.Set("data-dir: /mnt/keelson\nelection-timeout: 2000")
@@ -101,12 +102,14 @@ func changeDatastore(t *testing.T, site *docspage.Site, route []string) {
 				nodes[0].Run("scp -p /etc/keelson/db-* " + h.Name + ":/etc/keelson/")
 			}
 			onAll(nodes, addDatabase)
+		}
+		onAll(staying, checkSettings)
+		if to == "postgres" {
 			last.Run("cp /etc/keelson/db-password right; echo wrong >/etc/keelson/db-password")
 			last.Refuses(rehearse.Text, "password authentication failed")
 			last.Run("cp right /etc/keelson/db-password")
 			last.Do(rehearse)
 		}
-		onAll(staying, checkSettings)
 
 		last.Do(save)
 		onAll(nodes, setAside)

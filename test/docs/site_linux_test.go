@@ -76,7 +76,11 @@ func createNamespace(h *docspage.Host, name string) {
 
 // awaitBackup waits until the continuous backup has a namespace.
 func awaitBackup(h *docspage.Host, name string) {
-	h.Until("keelson get --from=s3://backups/prod namespace/" + name)
+	get := "keelson get --from=s3://backups/prod namespace/" + name
+	if h.AllOptions {
+		get += " --backup-identity-file=/etc/keelson/backup.key"
+	}
+	h.Until(get)
 }
 
 // hasNamespaces checks that each host serves the namespaces.

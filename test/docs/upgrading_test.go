@@ -35,6 +35,7 @@ func TestRollbackWithOptions(t *testing.T) {
 // turnOptionsOn changes the package's settings, and creates the files that they name unless they exist.
 func (m *machine) turnOptionsOn(address string) {
 	if _, err := os.Stat(m.Path("/etc/keelson/ca.crt")); err != nil {
+		m.Mkdir("/var/backups/continuous")
 		ca := docspage.NewAuthority(m.t)
 		link(m.t, ca.CA, m.Path("/etc/keelson/ca.crt"))
 		ca.Issue(m.Path("/etc/keelson/server.crt"), m.Path("/etc/keelson/server.key"), false, address)

@@ -161,6 +161,8 @@ func (h *Host) PowerOff() {
 	// systemd exits after all other processes of its namespace, and unshare after systemd.
 	if pid, err := strconv.Atoi(h.init); err == nil {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
+	} else { // a failed test has given up on the boot
+		_ = boot.Process.Kill()
 	}
 	_ = boot.Wait()
 	var groups []string
