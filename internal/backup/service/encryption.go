@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -53,8 +54,11 @@ func (p encryptingPlace) List(ctx context.Context, prefix string) ([]string, err
 
 // Keep implements backup.Place.
 func (p encryptingPlace) Keep(ctx context.Context, path, name string) error {
-	if !p.keys.Encrypts() || !strings.HasSuffix(path, ".db") { // markers have no data
+	if !p.keys.Encrypts() {
 		return p.Place.Keep(ctx, path, name)
+	}
+	if !strings.HasSuffix(path, ".db") {
+		return p.keepMarker(ctx, path, name)
 	}
 	plain, err := os.Open(path)
 	if err != nil {
@@ -84,6 +88,24 @@ func (p encryptingPlace) Keep(ctx context.Context, path, name string) error {
 	}
 	p.encrypted[name] = true
 	return p.Place.Keep(ctx, sealed.Name(), p.stored(name))
+}
+
+// keepMarker keeps a file that has no data. It was written to the data directory, from which it cannot be renamed to another mount.
+func (p encryptingPlace) keepMarker(ctx context.Context, path, name string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	work, err := durable.NewWork(p.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = work.Remove() }() // or the next backup does
+	near := filepath.Join(work.Dir, filepath.Base(path))
+	if err := os.WriteFile(near, text, 0o600); err != nil {
+		return err
+	}
+	return p.Place.Keep(ctx, near, name)
 }
 
 // Remove implements backup.Place.
