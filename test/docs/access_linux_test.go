@@ -100,6 +100,8 @@ func TestAuthPage(t *testing.T) {
 	s.Refuses("kubectl create configmap locked", "permission denied")
 	s.Do(next())
 	s.Run("kubectl create configmap open")
+	refused(enable.Text, "grant it the role root")
+	s.Do(docspage.Block{Text: "etcdctl user grant-role kube-apiserver root"})
 	s.Do(enable)
 
 	next = page.Steps(t, "Add an application")

@@ -108,7 +108,7 @@ func followRestorePage(t *testing.T, site *docspage.Site) {
 		h.Await(check)
 		h.Run("kubectl get namespace kept")
 	}
-	restored(restore.With("--at=10:15", "--at=$(cat moment)"))
+	restored(restore.With("--at=10:15", "--at=$(cat moment)", "187 keys", "187 keys…")) // and any users
 	h.Refuses("kubectl get namespace mistake", "not found")
 	restored(docspage.Block{Text: "keelson restore /var/lib/keelson/before-restore-*"})
 	h.Run("kubectl get namespace mistake")

@@ -46,6 +46,7 @@ func keepsOptions(hosts ...*docspage.Host) {
 	for _, h := range hosts {
 		if h.AllOptions {
 			h.Until("etcdctl auth status | grep true")
+			h.Run("! journalctl -u keelson | grep 'cannot be written'")
 			h.Run("test $(keelson --print-config | grep -cE '^(backup-encrypt-to|backup-identity-file|history-retention): ') = 3")
 			h.Until("keelson snapshot status s3://backups/prod >status && grep -w true status && ! grep -wE 'false|partly' status")
 		}
