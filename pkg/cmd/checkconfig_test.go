@@ -40,7 +40,7 @@ func TestCheckConfig(t *testing.T) {
 		"log-lvels: info":                         candidate + ", line 3",
 		"token-file: /dev/zero":                   "too large",
 		"max-txn-ops: many":                       candidate + ", line 3",
-		"lazy-sync: 1m":                           "cluster node",
+		"election-timeout: 100":                   "five times",
 		"token-file: /missing":                    "/missing",
 		"unix-socket-group: unheard-of":           "unheard-of",
 		"listen-metrics-urls: http://192.0.2.9:1": "cannot listen",

@@ -148,6 +148,8 @@ func (a *authenticator) callerObstacle(users *auth.State, caller health.Identity
 		return why
 	case a.ClientCertAuth: // whoever has the CA can issue root's certificate
 		return ""
+	case a.kind == auth.NoTokens: // the operator has turned logins off, and can turn them on again
+		return ""
 	}
 	return "root could log in neither with a password nor with a certificate: give root a password, or set --client-cert-auth"
 }

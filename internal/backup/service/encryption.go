@@ -102,7 +102,7 @@ func (p encryptingPlace) keepMarker(ctx context.Context, path, name string) erro
 	}
 	defer func() { _ = work.Remove() }() // or the next backup does
 	near := filepath.Join(work.Dir, filepath.Base(path))
-	if err := os.WriteFile(near, text, 0o600); err != nil {
+	if err := durable.Write(near, text); err != nil {
 		return err
 	}
 	return p.Place.Keep(ctx, near, name)
