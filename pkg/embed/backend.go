@@ -3,7 +3,6 @@ package embed
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -132,20 +131,7 @@ func (b *backend) load(ctx context.Context) error {
 	if users, _ := access.Accounts(); users > 0 && !access.Enabled() {
 		b.log.Warn("there are users, but authentication is off, so every client may do everything: see etcdctl auth status and etcdctl auth enable in docs/auth.md")
 	}
-	b.logIdleFlags()
 	return nil
-}
-
-// logIdleFlags names the settings that are left from another kind of datastore. Ignoring them loses nothing, and
-// refusing them would fail a move in the middle of its outage.
-func (b *backend) logIdleFlags() {
-	isShared := b.set.place.Directory() == ""
-	if b.set.LazySync > 0 && (isShared || b.node != nil) {
-		b.log.Warn("--lazy-sync has no effect, because only a single server on SQLite defers syncs: remove it")
-	}
-	if flags := b.set.Cluster.FlagsForNodes(); len(flags) > 0 && isShared {
-		b.log.WithField("flags", strings.Join(flags, ",")).Info("these flags have no effect on a shared database")
-	}
 }
 
 // newest is the newest generation, whether it serves or not.

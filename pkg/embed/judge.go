@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
 
@@ -27,7 +28,8 @@ func (c Config) Judge() []string {
 
 // judge leaves out the access of clients if authentication is known to be on. Before the data is open, it is not.
 func (s *settings) judge(authenticates bool) []string {
-	return slices.Concat(s.Warnings, s.judgeClients(authenticates), s.judgePeers(), s.judgeFiles(), s.judgeValues(), s.backups.Warnings())
+	return slices.Concat(s.Warnings, s.judgeClients(authenticates), s.judgePeers(), s.judgeFiles(), s.judgeValues(),
+		s.judgeDatastore(), s.backups.Warnings())
 }
 
 // logWarnings runs before anything is opened, because a warning may explain why that fails or waits.
@@ -128,6 +130,22 @@ func (s *settings) judgeFiles() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("the mode of %s lets other users connect, but they have no access to %s: "+
 				"put the socket into another directory with --listen-client-urls", u, parent))
 		}
+	}
+	return warnings
+}
+
+// judgeDatastore finds the settings that are left from another kind of datastore. Ignoring them loses nothing, and
+// refusing them would fail a move in the middle of its outage.
+func (s *settings) judgeDatastore() (warnings []string) {
+	dir := s.place.Directory()
+	if s.Kine != nil { // its datastore is not known yet
+		return nil
+	}
+	if s.LazySync > 0 && (dir == "" || drivers.StartsAsNode(dir, &s.data)) {
+		warnings = append(warnings, "--lazy-sync has no effect, because only a single server on SQLite defers syncs: remove it")
+	}
+	if flags := s.Cluster.FlagsForNodes(); len(flags) > 0 && dir == "" {
+		warnings = append(warnings, "these flags have no effect on a shared database: remove "+strings.Join(flags, ", "))
 	}
 	return warnings
 }
