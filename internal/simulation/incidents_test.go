@@ -291,9 +291,17 @@ func (a *actor) toleratedLoss() {
 	a.bootAll(all[:a.tolerates])
 }
 
-func (a *actor) loseDisks(all ...*machine) {
+// destroy switches off machines whose data will not come back.
+func (a *actor) destroy(all []*machine) {
 	a.destroyed += len(all)
 	a.powerOff(all...)
+	if !a.site.templated && slices.ContainsFunc(all, a.lacksSettings) {
+		a.note("inherited settings are lost")
+	}
+}
+
+func (a *actor) loseDisks(all ...*machine) {
+	a.destroy(all)
 	for _, m := range all {
 		m.wipe("/var/lib/keelson")
 	}
@@ -308,8 +316,7 @@ func (a *actor) lostDisks() { a.loseDisks(a.with(wanted)...) }
 func (a *actor) lostMachines() {
 	all := shuffled(a.random, a.with(wanted))
 	lost := all[:oneOf(a.random, (len(all)+1)/2, len(all)/2+1, len(all))]
-	a.destroyed += len(lost)
-	a.powerOff(lost...)
+	a.destroy(lost)
 	if rest := all[len(lost):]; len(rest) > 0 && a.maybe() {
 		a.loseDisks(rest...)
 	}

@@ -12,13 +12,24 @@ type knownFailure struct {
 	name  string
 	rule  rule
 	signs string // a regular expression for the transcript, narrow enough to hide no other fault
-	plan  string // found by a seed
+	plan  string // a short one that usually ends in it
 }
 
 var knownFailures = []knownFailure{
-	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "13 replace:718545 retired-boots:840962"},
-	{"a replaced machine rejoins", ruleGone, `named (by URL|with --replace); its Node was deleted: true`, "18 replace:989885 retired-boots:770520"},
-	{"an offline bucket stops the local backup", ruleShipping, `continuous backup on a disk.*the bucket is away`, "9 blackout:6747 +bucket-away:486247"},
+	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "17 rolling-replacement:1 retired-boots:1"},
+	{"a replaced machine rejoins", ruleGone, `named (by URL|with --replace); its Node was deleted: true`, "18 replace:3 retired-boots:1"},
+	{
+		"an offline bucket stops the local backup", ruleShipping, `continuous backup on a disk.*the bucket is away`,
+		"1122 bucket-away:894245 +new-address:352930",
+	},
+	{
+		"a recovery misses an inherited backup", ruleBackedUp, `inherited settings are lost`,
+		"61 shrink:3 partition:1 bucket-away:1 bucket-away:3 lost-disk:1",
+	},
+	{
+		"a restart beside a witness shortens leases", ruleLease, `witness: true.*are cut off.*(kill -9|systemctl stop|lose power)`,
+		"1715 partition:269542 +kill:382498",
+	},
 }
 
 func findKnown(r *result) *knownFailure {
@@ -36,7 +47,7 @@ func TestKnownFailures(t *testing.T) {
 	if tier.Racing() {
 		t.Skip("needs a run without the race detector, under which a plan takes minutes")
 	}
-	const tries = 8 // a repeat can take another course
+	const tries = 30 // a repeat can take another course
 	for i, k := range knownFailures {
 		t.Run(k.name, func(t *testing.T) {
 			for range tries {

@@ -23,12 +23,14 @@ type lineageFacts struct {
 
 // isTidy reports whether only the wanted machines run, and each has the site's backup settings in its own file.
 func isTidy(w *world) bool {
-	lacksSettings := func(m *machine) bool {
-		lines := []string{fmt.Sprint("snapshot-retention: ", w.retention), w.site.snapshotLocation(m), w.site.continuousLocation(m)}
-		text := string(must(os.ReadFile(m.configFile())))
-		return slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(text, line+"\n") })
-	}
-	return !slices.ContainsFunc(w.with(wanted), lacksSettings) && !w.hasUninvited()
+	return !slices.ContainsFunc(w.with(wanted), w.lacksSettings) && !w.hasUninvited()
+}
+
+// lacksSettings reports whether some backup settings of the site are missing from a machine's file.
+func (w *world) lacksSettings(m *machine) bool {
+	lines := []string{fmt.Sprint("snapshot-retention: ", w.retention), w.site.snapshotLocation(m), w.site.continuousLocation(m)}
+	text := string(must(os.ReadFile(m.configFile())))
+	return slices.ContainsFunc(lines, func(line string) bool { return !strings.Contains(text, line+"\n") })
 }
 
 func (w *world) hasUninvited() bool {

@@ -21,8 +21,8 @@ type lock struct {
 func (l *lock) isHeld() bool { return time.Now().Before(l.until) }
 
 func (c *clients) startLocks() {
-	for i, ttl := range []time.Duration{15, 40, 60, 60, 90, 90, 120, 150} {
-		l := &lock{key: fmt.Append(nil, lockPrefix, i), ttl: ttl * time.Second}
+	for i, ttl := range []int{15, 40, 60, 60, 90, 90, 120, 150} {
+		l := &lock{key: fmt.Append(nil, lockPrefix, i), ttl: time.Duration(ttl) * time.Second}
 		c.locks = append(c.locks, l)
 		c.w.background(func() { c.hold(l) })
 	}

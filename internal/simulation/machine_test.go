@@ -163,7 +163,7 @@ func (w *world) kill(all ...*process) {
 		}
 	}
 	for _, p := range all {
-		p.sockets.kill()
+		p.kill()
 		p.cancel()
 	}
 	for _, p := range all {
@@ -230,7 +230,7 @@ func (m *machine) spawn(main func(*process)) *process {
 	m.processes = append(m.processes, p)
 	go func() {
 		main(p)
-		p.sockets.kill()
+		p.kill()
 		m.w.locked(func() { m.processes = slices.DeleteFunc(m.processes, func(o *process) bool { return o == p }) })
 		close(p.exited)
 	}()

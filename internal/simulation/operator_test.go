@@ -414,6 +414,11 @@ func (w *world) recover() bool {
 			args = append(args, "--address="+m.ip.String())
 			out, ok = m.run(args...)
 		}
+		if strings.Contains(out, "/etc/keelson back, or name the backup") {
+			w.note("%s gets the site's backup settings", m)
+			w.configure(m, true)
+			out, ok = m.run(args...)
+		}
 		if strings.Contains(out, "run keelson restore, and then this command") {
 			m.restore()
 			_, ok = m.run(args...)

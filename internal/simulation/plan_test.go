@@ -140,7 +140,7 @@ func (w *world) choose(s step) (_ incident, fits bool) {
 
 // begin waits for the incident's moment, and reports whether it still fits then.
 func (a *actor) begin(in incident, overlaps bool) bool {
-	a.sleep(time.Duration(a.random.Int64N(int64(map[bool]time.Duration{false: 5, true: 30}[overlaps] * time.Second))))
+	a.pause(map[bool]time.Duration{false: 5 * time.Second, true: 30 * time.Second}[overlaps])
 	a.overlapped = a.overlapped || overlaps
 	if in.scope == wholeSite {
 		for slices.ContainsFunc(a.machines, isBusy) {

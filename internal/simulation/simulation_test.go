@@ -174,8 +174,8 @@ func shrink(failed *result, run func(plan) *result) *result {
 			size /= 2
 		}
 	}
-	for i := 0; i < len(failed.played.steps); i++ {
-		if steps := slices.Clone(failed.played.steps); steps[i].overlaps {
+	for i := range len(failed.played.steps) {
+		if steps := slices.Clone(failed.played.steps); i < len(steps) && steps[i].overlaps { // a repeat can fail sooner
 			steps[i].overlaps = false
 			try(steps)
 		}
