@@ -11,7 +11,8 @@
 //	rules       what must hold afterwards                           rules_test.go
 //
 // To add an incident, write a function in incidents_test.go, and give it a row in the table there. To keep a case as a
-// regression test, add its plan to regressions_test.go.
+// regression test, add its plan to regressions_test.go. Faults that are still open are listed in known_test.go: remove an entry
+// with its fix.
 //
 // A failure prints the fewest incidents that still fail, with the operator's steps, and a command that plays them again.
 // Goroutines are not scheduled by the seed, so a repeat can take another course. These variables change a run:

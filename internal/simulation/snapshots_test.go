@@ -64,6 +64,9 @@ func (w *world) awaitBackup() {
 // restore runs keelson restore. If that finds the backups of several stores, the operator names the site's newest.
 func (m *machine) restore(args ...string) bool {
 	out, ok := m.run(append([]string{"restore", "--yes"}, args...)...)
+	if ok && strings.Contains(out, "belongs to another lineage") {
+		m.w.lineage.detached = time.Now()
+	}
 	if ok || len(args) > 0 || !m.w.lineage.copied || !strings.Contains(out, "keelson restore SOURCE") {
 		return ok
 	}
