@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 func (c *Config) ownProtection() (own protection.Own) {
@@ -31,10 +32,26 @@ func (c *Config) ownProtection() (own protection.Own) {
 	return own
 }
 
-// protectionRecord returns nil if no other server can share the data.
+// longerRetentions returns those whose loss would delete backups.
+func (c *Config) longerRetentions() (longer []protection.Setting) {
+	own, _ := backup.ParseRetention(c.Backup.Retention) // resolve has checked both
+	usual, _ := backup.ParseRetention(DefaultSnapshotRetention)
+	if own.Count == 0 || own.Count > usual.Count { // 0 is an age, or all
+		longer = append(longer, protection.SnapshotRetention)
+	}
+	if c.Backup.ContinuousRetention > DefaultContinuousRetention {
+		longer = append(longer, protection.ContinuousRetention)
+	}
+	return longer
+}
+
+// protectionRecord returns nil if the datastore has no place for one.
 func (s *Server) protectionRecord() protection.Record {
 	if s.backend.node != nil {
 		return protection.OfPeers(filepath.Join(s.set.DataDir, layout.PeerProtection), s.reporter.PeerProtection)
+	}
+	if dir := s.set.place.Directory(); dir != "" {
+		return protection.OfSelf(filepath.Join(dir, layout.Retentions), s.set.longerRetentions())
 	}
 	blobs := s.set.place.History()
 	if s.reporter.Roster == nil || blobs == nil {

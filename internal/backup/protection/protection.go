@@ -115,7 +115,7 @@ func NewMonitor(own Own, log *logrus.Entry) *Monitor {
 	return m
 }
 
-// Run compares until ctx ends. record is nil if no other server shares the data.
+// Run compares until ctx ends. record is nil if there is nowhere to keep one.
 func (m *Monitor) Run(ctx context.Context, record Record) {
 	known := sync.OnceFunc(func() { close(m.known) })
 	tried := sync.OnceFunc(func() { close(m.tried) })
@@ -140,6 +140,9 @@ func (m *Monitor) Run(ctx context.Context, record Record) {
 			pause = interval
 		}
 		tried()
+		if errors.Is(err, errSettled) {
+			return
+		}
 		if err != nil && pause == interval && ctx.Err() == nil && limit.Allow("", time.Hour) {
 			m.log.WithError(err).Info("cannot compare the backup and history settings with those of other servers; trying again")
 		}

@@ -1,6 +1,7 @@
 package protection
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,21 @@ func OfPeers(path string, ask func(context.Context) (all []Setting, majority boo
 			return expected, nil
 		}
 		return expected, durable.Write(path, text)
+	}
+}
+
+// errSettled is how a Record says that its answer cannot change before a restart.
+var errSettled = errors.New("the settings are recorded")
+
+// OfSelf is the Record of a single server. It keeps the settings in guarded in a file, until the server waives them.
+func OfSelf(path string, guarded []Setting) Record {
+	record := OfPeers(path, func(context.Context) ([]Setting, bool) { return guarded, true })
+	return func(ctx context.Context, own Own) ([]Setting, error) {
+		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) && len(guarded) == 0 {
+			return nil, errSettled
+		}
+		expected, err := record(ctx, own)
+		return expected, cmp.Or(err, errSettled)
 	}
 }
 

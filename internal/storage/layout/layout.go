@@ -35,7 +35,8 @@ const (
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
-	LastDatastore  = "last-datastore"         // the shared database that the server has used, so that it refuses SQLite here
+	Retentions     = "longer-retentions"      // the retentions of backups that a single server has had above their defaults
+	LastDatastore  = "last-datastore"         // the shared database that the server has used, so that it refuses to start without that data
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
 	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated
 	Recovering     = "recovering"             // keelson join --recover has not finished: see memberfile.Request

@@ -109,6 +109,7 @@ var Table = []Entry{
 	{SnapshotBaseline, "internal/backup/service", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{LogBaseline, "internal/backup/service", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{PeerProtection, "internal/backup/protection", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Guarded},
+	{Retentions, "internal/backup/protection", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Rehearsal, "internal/backup/restore", Loose, NotRead, Update, Keep, Keep, Keep, Omit, Guarded},
 	{EtcdImport, "pkg/embed", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Guarded}, // the commands refuse such a directory
 	{Certificates, "pkg/listen", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
