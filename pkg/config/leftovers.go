@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/userpath"
+	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // This file finds what a template leaves in a setting when a variable is missing. Numbers, durations and
@@ -29,9 +30,13 @@ var leftovers = []struct {
 		regexp.MustCompile(`(^|,)(null|Null|NULL|nil|undefined|\[\]|\{\})($|,)|__omit_place_holder__`),
 		"a word such as null, which stands for a missing value",
 	},
-	{regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|\$\{\w.*\}|\$\(\w+\)|(^|[/,=@])\$[A-Z_][A-Z0-9_]+\b`), "a variable that was not expanded"},
+	{regexp.MustCompile(`\{\{.*\}\}|\{%.*%\}|\$\{\w.*\}|\$\(\w+\)|(^|[/,=@])\$[A-Z_][A-Z0-9_]+\b`), unexpanded},
 	{regexp.MustCompile(`(?s)(^|,)(".*"|'.*')($|,)|^\[u?['"]`), "quotes that have become part of the value"},
 }
+
+const unexpanded = "a variable that was not expanded"
+
+var isSwitch = regexp.MustCompile(`^(?i:true|false)$`)
 
 // emptyMatters lists the settings that installers and etcd's sample file leave empty, or that only tune the server.
 // An empty one gets a warning only if one of the listed settings has a value. Any other empty setting always gets one.
@@ -63,6 +68,10 @@ var emptyEffects = map[string]string{
 	"data-dir":          "the data directory is in the working directory",
 	"backup-encrypt-to": "backups are NOT encrypted",
 	"trusted-ca-file":   "clients need NO certificate",
+
+	"snapshot-retention":          "the default applies, which keeps only the last 7 snapshots",
+	"continuous-backup-retention": "the default applies, which keeps only the last 7 days",
+	"history-retention":           "the default applies, which keeps NO history, or only 24h with --preset",
 }
 
 // checkLeftovers tidies the text of each setting, and refuses or warns of what remains of a template.
@@ -119,7 +128,7 @@ func (c *Config) checkText(f *pflag.Flag, environ []string) error {
 	if f.Name == "heartbeat-url" { // as its reader does
 		trimmed = strings.Trim(trimmed, `'"`)
 	}
-	if trimmed != text && isInUse(f.Name, text) {
+	if trimmed != text && c.isInUse(f.Name, text) {
 		c.warnf("%s has a space or a line end, and so has the directory that exists: stop keelson, and correct both", c.label(f.Name))
 	} else if trimmed != text {
 		if err := f.Value.Set(""); err != nil { // Set may append
@@ -131,19 +140,25 @@ func (c *Config) checkText(f *pflag.Flag, environ []string) error {
 	}
 	warnings, err := userpath.ExpandFlag(f, environ)
 	c.Warnings = append(c.Warnings, warnings...)
-	if err != nil || len(warnings) > 0 || !c.isOwn(f) {
+	if err != nil || !c.isOwn(f) {
 		return err
 	}
 	text = f.Value.String()
 	what := leftoverIn(text)
-	_, isLocal := localPath(f.Name, text)
+	isExplained := len(warnings) > 0
+	if isExplained {
+		what = unexpanded
+	} else if isSwitch.MatchString(text) && (f.Name == "data-dir" || f.Name == walDirFlag) { // the backups check their own
+		what = "true or false in place of a directory"
+	}
+	_, isLocal := c.localPath(f.Name, text)
 	switch {
 	case what == "":
 	case strings.EqualFold(text, protection.None) && c.waivable()[protection.Setting(f.Name)] != nil:
 		c.warnf("%s has %s, so it is turned OFF: if that is meant, write none in lower case", c.label(f.Name), what)
-	case isLocal && !isInUse(f.Name, text):
+	case isLocal && !c.isInUse(f.Name, text):
 		return fmt.Errorf("%s has %s: correct it, or create the directory if that really is its name", c.label(f.Name), what)
-	default:
+	case !isExplained:
 		c.warnf("%s has %s, and is used as it is written: correct it, or remove it", c.label(f.Name), what)
 	}
 	return nil
@@ -160,8 +175,10 @@ func leftoverIn(text string) string {
 }
 
 // localPath returns the directory that a setting names on this machine.
-func localPath(name, text string) (path string, ok bool) {
+func (c *Config) localPath(name, text string) (path string, ok bool) {
 	switch name {
+	case "name":
+		return text + ".keelson", c.Server.DataDir == "" && cmp.Or(c.Server.Datastore, embed.DefaultDatastore) == embed.DefaultDatastore
 	case "datastore":
 		return strings.CutPrefix(text, "sqlite://")
 	case "data-dir", walDirFlag, "snapshot-dir", "continuous-backup":
@@ -171,11 +188,8 @@ func localPath(name, text string) (path string, ok bool) {
 }
 
 // isInUse reports whether a directory exists under a value as it is written. A server may have its data there.
-func isInUse(name, text string) bool {
-	path, ok := localPath(name, text)
-	if name == "name" {
-		path, ok = text+".keelson", true
-	}
+func (c *Config) isInUse(name, text string) bool {
+	path, ok := c.localPath(name, text)
 	_, err := os.Lstat(path)
 	return ok && err == nil
 }

@@ -33,6 +33,7 @@ func profiles(t *testing.T) []profile {
 	node := profile{
 		"data-dir": "/data", "listen-peer-urls": "https://0.0.0.0:2380", "initial-cluster": "default=https://10.0.0.1:2380",
 		"initial-cluster-state": "existing", "peer-cert-file": "/crt", "peer-key-file": "/key", "peer-trusted-ca-file": "/ca",
+		"wal-dir": "/wal",
 	}
 	discovered := profile{"discovery-srv": "example.com", "discovery-srv-name": "a", "initial-advertise-peer-urls": "http://10.0.0.1:2380"}
 	instance := profile{"datastore": "postgres://keelson@127.0.0.1/keelson"}
@@ -126,6 +127,15 @@ func leftoversOf(f *pflag.Flag, value string, from source) []string {
 		"", "null", "None", "<no value>", "${VAR}", "$VAR", "{{ var }}", `""`, `"` + value + `"`, "'" + value + "'",
 		value + "\n", value + "\r", value + " ",
 	}
+	if strings.HasPrefix(value, "/") {
+		all = append(all, value+"/${VAR}", value+"-$VAR", value+"/None")
+	}
+	if strings.HasSuffix(f.Name, "-dir") {
+		all = append(all, "False")
+	}
+	if f.Name == "datastore" {
+		all = append(all, "sqlite:///${VAR}", "sqlite:///data/{{ var }}")
+	}
 	if from.isFile {
 		for _, text := range all {
 			all = append(all, strconv.Quote(text))
@@ -169,7 +179,8 @@ func intention(f *pflag.Flag, all []profile) (string, profile, loader) {
 }
 
 // TestLeftovers tries every setting with every leftover of a template, from every source.
-// Each must give the clean result, a warning or a refusal.
+// Each must give the clean result, a warning or a refusal. Text that moves the data or its backups must be refused,
+// and the warning about a lost retention must say what is kept.
 func TestLeftovers(t *testing.T) {
 	t.Chdir(t.TempDir())
 	all := profiles(t)
@@ -197,9 +208,27 @@ func tryLeftovers(t *testing.T, f *pflag.Flag, all []profile) {
 			switch {
 			case !ok, got.err != nil, got.value == clean.value:
 			case isEmpty && slices.Contains(harmlessIfEmpty, f.Name):
+			case !isEmpty && directories(got.config) != directories(clean.config):
+				t.Errorf("%q from %s is accepted, and moves the data to %q", text, from.name, directories(got.config))
 			case !slices.ContainsFunc(got.config.Judge(), isNew):
 				t.Errorf("%q from %s silently gives %q instead of %q", text, from.name, got.value, clean.value)
+			case strings.HasSuffix(f.Name, "-retention") && (isEmpty || isShorter(got.value, clean.value)):
+				if !slices.ContainsFunc(got.config.Judge(), func(w string) bool { return isNew(w) && strings.Contains(w, " keeps ") }) {
+					t.Errorf("%q from %s shortens the retention, and the warnings hide that: %q", text, from.name, got.config.Judge())
+				}
 			}
 		}
 	}
+}
+
+// directories returns those in which a server has its data and its backups.
+func directories(c *Config) [4]string {
+	dir, _, _ := c.Server.Data()
+	return [...]string{dir, c.Server.Cluster.WALDir, c.Server.Backup.Dir, c.Server.Backup.Continuous}
+}
+
+func isShorter(retention, than string) bool {
+	a, err := units.ParseDuration(retention)
+	b, _ := units.ParseDuration(than)
+	return err == nil && a < b
 }

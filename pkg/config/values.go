@@ -27,6 +27,34 @@ func allowSpellings(flags *pflag.FlagSet) {
 	})
 }
 
+// refuseOctal makes the numbers in flags refuse a leading zero that would matter to etcd.
+func refuseOctal(flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if kind := f.Value.Type(); strings.Contains(kind, "int") || kind == "ms" {
+			f.Value = numberValue{f.Value}
+		}
+	})
+}
+
+// numberValue accepts only what checkOctal does.
+type numberValue struct{ pflag.Value }
+
+func (v numberValue) Set(text string) error {
+	if err := checkOctal(text); err != nil {
+		return err
+	}
+	return v.Value.Set(text)
+}
+
+// checkOctal refuses a number that is octal for etcd, and has another value in decimal, as earlier releases read it.
+func checkOctal(text string) error {
+	octal, err := strconv.ParseInt(strings.TrimSpace(text), 0, 64)
+	if decimal, _ := units.ParseInt(text); err == nil && decimal != octal {
+		return fmt.Errorf("a leading zero may mean octal: write %d, or %d if octal is meant", decimal, octal)
+	}
+	return nil
+}
+
 // boolValue accepts what parseBool does.
 type boolValue struct{ pflag.Value }
 

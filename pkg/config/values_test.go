@@ -81,8 +81,8 @@ func TestPaths(t *testing.T) {
 	if _, err := dataDir("$UNSET/data"); err == nil || !strings.Contains(err.Error(), "--data-dir: $UNSET/data needs the variable UNSET") {
 		t.Errorf("a variable that is not set: %v", err)
 	}
-	if c, err := dataDir("/data/$UNSET"); err != nil || c.Server.DataDir != "/data/$UNSET" || len(c.Warnings) != 1 {
-		t.Errorf("a variable that is not set, further on: %+v, %v", c, err)
+	if _, err := dataDir("/data/$UNSET"); err == nil || !strings.Contains(err.Error(), "the variable UNSET is not set") {
+		t.Errorf("a variable that is not set, further on: %v", err)
 	}
 
 	const database = "postgres://u:$HOME@h/db"
@@ -92,7 +92,7 @@ func TestPaths(t *testing.T) {
 	}
 
 	// A server that keeps its data under the unexpanded name must find it again.
-	for _, value := range []string{"~/data", "$STATE_DIRECTORY", "$UNSET"} {
+	for _, value := range []string{"~/data", "$STATE_DIRECTORY", "$UNSET", "data/${UNSET}"} {
 		if err := os.MkdirAll(filepath.FromSlash(value), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,11 @@ func TestSpellings(t *testing.T) {
 		{"strict-reconfig-check", "N", "false"}, {"enable-v2", "no", "false"}, {"enable-pprof", "True", "true"},
 		{"feature-gates", "PriorityRequest=yes", "PriorityRequest=true"},
 		{"snapshot-count", "1e+06", "1000000"}, {"max-wals", "1e+06", "1000000"}, {"election-timeout", "5e+03", "5000"},
-		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "010", "10"}, {"max-txn-ops", "1.5e+00", "not a whole number"},
+		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "1.5e+00", "not a whole number"},
+		{"max-txn-ops", "010", "write 10, or 8 if"}, {"quota-backend-bytes", "010000000000", "write 10000000000, or 1073741824 if"},
+		{"heartbeat-interval", "0100", "write 100, or 64 if"}, {"auth-token-ttl", "0300", "write 300, or 192 if"},
+		{"max-txn-ops", "007", "7"}, {"max-txn-ops", "090", "90"}, {"max-txn-ops", "0o10", "8"}, {"max-wals", "010", "10"},
+		{"quota-backend-bytes", "010GiB", "10737418240"}, {"corrupt-check-time", "010000000", "with a unit"},
 		{"unix-socket-mode", "0660", "0660"}, {"unix-socket-mode", "660", "0660"}, {"unix-socket-mode", "0o640", "0640"},
 		{"unix-socket-mode", "600", "0600"}, {"unix-socket-mode", "440", "0440"},
 		{"unix-socket-mode", "432", `such as "0660"`}, {"unix-socket-mode", "416", `such as "0640"`},
@@ -118,6 +122,7 @@ func TestSpellings(t *testing.T) {
 		{"history-retention", "2592000", "2592000s if seconds are meant"}, {"history-retention", "2.592e+06", "2592000s if"},
 		{"history-retention", "2592000000", "if seconds are meant"}, {"history-retention", "1000000000", "if seconds are meant"},
 		{"history-retention", "0.0", "write it with a unit"}, {"lazy-sync", "3600000", "if seconds are meant"},
+		{"history-retention", `""`, "not a duration"},
 	} {
 		for _, from := range sources(t) {
 			got, ok := from.load(profile{}, tt.name, tt.text, (*Config).Read)
@@ -202,7 +207,7 @@ func TestLimitsOfFiles(t *testing.T) {
 // A server may have its data in a directory that is named after a leftover.
 func TestLeftoverThatExists(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for _, dir := range []string{"None", `"data"`, "{{ dir }}", "data\r"} {
+	for _, dir := range []string{"None", `"data"`, "{{ dir }}", "data\r", "False"} {
 		if c, err := parse([]string{"--data-dir=" + dir}, nil); err == nil && c.Server.DataDir == dir {
 			t.Errorf("%q would be created", dir)
 		}
@@ -217,9 +222,40 @@ func TestNoLeftover(t *testing.T) {
 	for _, arg := range []string{
 		"--log-outputs=/dev/null", "--name=Nonesuch", "--host-whitelist=[::1]", "--snapshot-schedule=none", "--auth-token=none",
 		"--datastore=postgres://u:None@h/d", "--datastore=postgres://u:a$B{c@h/d", `--heartbeat-url="https://example.com/a"`,
+		"--data-dir=1", "--name=false", "--continuous-backup=./0", "--continuous-backup=2027", "--continuous-backup=s3",
 	} {
 		if c, err := parse([]string{arg}, nil); err != nil || len(c.Warnings) > 0 {
 			t.Errorf("%s: %q, %v", arg, c.Warnings, err)
+		}
+	}
+}
+
+// TestJudgedValues has the refusal or the warning of each line. It is empty for a harmless one.
+func TestJudgedValues(t *testing.T) {
+	const snapshots = "--snapshot-schedule=@daily --snapshot-dir="
+	for _, tt := range []struct{ args, refusal, warning string }{
+		{args: snapshots + "s3:/backups/prod", refusal: "use a directory or s3://"},
+		{args: snapshots + "false", refusal: "write ./false"},
+		{args: snapshots + "./false"},
+		{args: snapshots + "s3/backups"},
+		{args: "--continuous-backup=0", refusal: "write ./0"},
+		{args: "--name=${NAME}", refusal: "not expanded"},
+		{args: "--name=${NAME} --data-dir=data", warning: "not expanded"},
+		{args: "--name=${NAME} --datastore=postgres://u@127.0.0.1/d", warning: "not expanded"},
+		{args: "--history-retention=6m", warning: "m means minutes"},
+		{args: "--history-retention=30m"},
+		{args: "--history-retention=90s"},
+		{args: "--auto-compaction-mode=revision --auto-compaction-retention=1e+06", refusal: "such as 1000"}, // as in etcd
+	} {
+		c, err := parse(strings.Fields(tt.args+" --listen-client-urls=unix:///run/k.sock"), nil)
+		if (err != nil) != (tt.refusal != "") || err != nil && !strings.Contains(err.Error(), tt.refusal) {
+			t.Errorf("%s: %v, want the refusal %q", tt.args, err, tt.refusal)
+		}
+		if err != nil {
+			continue
+		}
+		if got := strings.Join(c.Judge(), "\n"); (got == "") != (tt.warning == "") || !strings.Contains(got, tt.warning) {
+			t.Errorf("%s: %q, want the warning %q", tt.args, got, tt.warning)
 		}
 	}
 }

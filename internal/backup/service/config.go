@@ -84,8 +84,8 @@ func (s *Service) parseContinuous() (err error) {
 		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to: add it, or turn --restore-if-empty off")
 	case s.Continuous == "":
 		return nil
-	case slices.Contains([]string{"true", "false", "on", "off", "yes", "no", "none"}, strings.ToLower(s.Continuous)):
-		return fmt.Errorf("--continuous-backup=%s: name a directory or an s3:// URL, or remove the flag; for a directory of that name, write ./%[1]s", s.Continuous)
+	case isSwitch(s.Continuous):
+		return switchError(continuousFlag, s.Continuous)
 	case s.ContinuousInterval < 10*time.Millisecond || s.ContinuousLazyInterval < 0:
 		return errors.New("--continuous-backup-interval must be at least 10ms, and --continuous-backup-lazy-interval positive")
 	case s.ContinuousRetention < time.Hour:
@@ -115,7 +115,9 @@ func (s *Service) parseSnapshots() (err error) {
 		return flagError("--snapshot-dir and --snapshot-s3-…", err)
 	case s.strayS3():
 		return errors.New("--snapshot-s3-… need --snapshot-dir=s3://bucket/prefix")
-	case strings.Contains(s.Dir, "://"):
+	case isSwitch(s.Dir):
+		return switchError(snapshotDirFlag, s.Dir)
+	case strings.Contains(s.Dir, "://"), objstore.ResemblesS3(s.Dir):
 		return errors.New("--snapshot-dir: use a directory or s3://bucket/prefix")
 	case s.Dir == "" && s.Location.Directory() == "":
 		return errors.New("--snapshot-schedule needs --snapshot-dir in kine mode (KEELSON_SNAPSHOT_DIR), and where the data is not in a directory: " +
@@ -124,6 +126,16 @@ func (s *Service) parseSnapshots() (err error) {
 	dir, err := filepath.Abs(cmp.Or(s.Dir, filepath.Join(s.DataDir, layout.Snapshots)))
 	s.snapshotStore = objstore.Directory(dir)
 	return flagError(snapshotDirFlag, err)
+}
+
+// isSwitch reports whether a location was meant to turn a backup on or off.
+func isSwitch(location string) bool {
+	return slices.Contains([]string{"true", "false", "on", "off", "yes", "no", "1", "0", "none"}, strings.ToLower(location))
+}
+
+func switchError(flag, location string) error {
+	return fmt.Errorf("%s=%s: name a directory or an s3:// URL, or remove the flag; for a directory of that name, write ./%[2]s",
+		flag, location)
 }
 
 // Warnings returns those about the settings. It opens no backup location.

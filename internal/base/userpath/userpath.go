@@ -109,7 +109,7 @@ func Expand(text string, environ []string) (expanded, warning string, err error)
 	case strings.HasPrefix(path, unset[0]): // it would become a directory of that name, wherever keelson is started
 		return text, "", fmt.Errorf("%s needs the variable %s, which is not set: write the full path", text, strings.Trim(unset[0], "${}"))
 	}
-	return text, fmt.Sprintf("the variable %s is not set, so %s is used as it is written", strings.Trim(unset[0], "${}"), text), nil
+	return text, fmt.Sprintf("the variable %s is not set, so %s is not expanded", strings.Trim(unset[0], "${}"), text), nil
 }
 
 func lookup(environ []string, name string) string {
