@@ -233,7 +233,6 @@ type settings struct {
 	memory         memlimit.Parts
 	cacheExpiry    time.Duration
 
-	namesDataDir        bool     // DataDir was set
 	unknownTokenOptions []string // of AuthToken
 	signerErr           error    // why the key in AuthToken cannot sign
 }
@@ -302,7 +301,7 @@ func (c Config) resolveAny() (*settings, error) {
 
 // resolve fills the defaults in and parses what is text.
 func (c Config) resolve() (*settings, error) {
-	s := &settings{Config: c, memory: memlimit.Divide(c.MemoryBytes), namesDataDir: c.DataDir != ""}
+	s := &settings{Config: c, memory: memlimit.Divide(c.MemoryBytes)}
 	if c.CacheBytes == 0 {
 		s.cacheExpiry = cacheExpiry
 	}

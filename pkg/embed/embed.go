@@ -205,8 +205,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.set.awaitBucket(ctx, func() error { return s.set.backups.RefuseEmpty(ctx, s.backend.forBackups()) }); err != nil {
 		return err
 	}
+	if err := s.refuseOtherEmptyData(ctx); err != nil {
+		return err
+	}
 	s.logIfEmpty()
-	s.rememberDatastore()
+	s.rememberDatastore(ctx)
 	if err := s.build(); err != nil {
 		return err
 	}

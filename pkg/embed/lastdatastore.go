@@ -2,52 +2,98 @@ package embed
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
+// This file keeps a server that has used a shared database from starting without that data.
+
+// lastDatastore is the content of layout.LastDatastore, with a line for each field.
+type lastDatastore struct {
+	url  string // without the password
+	name string // of the data; the same data has many URLs, and a URL lacks some of what selects the data
+}
+
+// readLastDatastore finds a damaged record too, whose existence is enough. Opening the data reports an unreadable directory.
+func readLastDatastore(dir string) (last lastDatastore, found bool) {
+	path := filepath.Join(dir, layout.LastDatastore)
+	if _, err := os.Lstat(path); err != nil {
+		return last, false
+	}
+	text, _ := smallfile.Read(path, smallfile.MaxText)
+	last.url, last.name, _ = strings.Cut(strings.TrimSpace(string(text)), "\n")
+	return last, true
+}
+
+// refusal names no directory, or --data-dir would be reported as its source.
+func (l lastDatastore) refusal(selected string) error {
+	return fmt.Errorf("this server last had its data in %s, but --datastore now selects %s: set --datastore as it was. "+
+		"To move the data, see docs/change-datastore.md. To start without it, run keelson reset with these settings",
+		cmp.Or(l.url, "a shared database"), selected)
+}
+
+// checkLastDatastore refuses SQLite before anything is opened. A database that is already there is no reason to
+// start: it is from before the shared one, and a restore would have removed the record.
+func (s *settings) checkLastDatastore() error {
+	dir := s.place.Directory()
+	if dir == "" {
+		return nil
+	}
+	if last, found := readLastDatastore(dir); found {
+		return last.refusal("SQLite, which lacks that data")
+	}
+	return nil
+}
+
+// refuseOtherEmptyData covers what only the loaded data can tell. A restore or a reset has written to it,
+// so all instances accept that data.
+func (s *Server) refuseOtherEmptyData(ctx context.Context) error {
+	g := s.backend.newest()
+	last, found := readLastDatastore(s.set.DataDir)
+	isSingle := s.set.place.Directory() != "" && s.backend.node == nil
+	isStored := isSingle || sharedOf(g.data) != nil
+	if !found || !isStored || s.set.Kine != nil || g.store.Position() > 0 {
+		return nil
+	}
+	name, err := g.data.Name(ctx)
+	if err != nil {
+		return fmt.Errorf("compare the empty data with this server's last: %w", err)
+	}
+	if name != last.name {
+		return last.refusal(fmt.Sprintf("other, empty data in %s", s.set.place))
+	}
+	return nil
+}
+
 // rememberDatastore records in the data directory that this server's data is in a shared database.
 // That is only a safeguard, so a server that cannot write there serves all the same.
-func (s *Server) rememberDatastore() {
-	if sharedOf(s.backend.newest().data) == nil || s.set.Kine != nil { // kine's endpoint selects the directory, too
+func (s *Server) rememberDatastore(ctx context.Context) {
+	data, dir := s.backend.newest().data, s.set.DataDir
+	if sharedOf(data) == nil || s.set.Kine != nil { // kine's endpoint selects the directory, too
 		return
 	}
-	dir := s.set.DataDir
-	path, text := filepath.Join(dir, layout.LastDatastore), s.set.place.String()+"\n" // which has no password
-	if known, _ := smallfile.Read(path, smallfile.MaxText); string(known) == text {
-		return
-	}
-	var err error
-	if s.set.namesDataDir {
-		err = os.MkdirAll(dir, 0o700)
-	} else if layout.Lacks(dir, ".") { // the working directory is not ours to fill
-		return
-	}
+	name, err := data.Name(ctx)
 	if err == nil {
-		err = durable.Write(path, []byte(text))
+		err = lastDatastore{s.set.place.String(), name}.save(dir)
 	}
 	if err != nil {
-		s.log.WithError(err).Info("cannot record the datastore in the data directory, so a missing --datastore would go unnoticed")
+		s.log.WithError(err).Info("cannot record the datastore in the data directory, so a missing or wrong --datastore would go unnoticed")
 	}
 }
 
-// checkLastDatastore refuses SQLite in a directory whose server last used a shared database. A database that
-// is already there is no reason to start: it is from before that time, and often empty.
-func (s *settings) checkLastDatastore() error {
-	dir := s.place.Directory()
-	path := filepath.Join(dir, layout.LastDatastore)
-	if _, err := os.Lstat(path); dir == "" || err != nil {
-		return nil //nolint:nilerr // opening the data reports an unreadable directory
+func (l lastDatastore) save(dir string) error {
+	if known, _ := readLastDatastore(dir); known == l {
+		return nil
 	}
-	text, _ := smallfile.Read(path, smallfile.MaxText) // its existence is enough
-	return fmt.Errorf("this server last had its data in %s, but --datastore now selects SQLite in %s, which lacks that data: "+
-		"set --datastore again. To move the data, see docs/change-datastore.md. To start on SQLite without it, run rm %s",
-		cmp.Or(strings.TrimSpace(string(text)), "a shared database"), dir, shellquote.Word(path))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return durable.Write(filepath.Join(dir, layout.LastDatastore), []byte(l.url+"\n"+l.name+"\n"))
 }

@@ -64,6 +64,26 @@ func (s *site) refuses(settings string) (message string) {
 	return message
 }
 
+// reset follows the advice in a refusal.
+func (s *site) reset(refusal string) {
+	if !strings.Contains(refusal, "run keelson reset with these settings") {
+		s.t.Fatalf("the advice is missing: %s", refusal)
+	}
+	clitest.Prints(s.t, clitest.ExitOK, "reset --yes --config-file="+s.file)
+}
+
+// refusesEmpty returns the message with which the server refuses to start.
+func (s *site) refusesEmpty(settings string) string {
+	s.configure(settings)
+	p := clitest.StartProcess(s.t, s.dir, nil, "--config-file="+s.file)
+	p.ExpectExit()
+	message := p.Says("last had its data in postgres")
+	if p.Ends() == clitest.ExitOK {
+		s.t.Error("the refusal is no failure")
+	}
+	return message
+}
+
 func TestSameWarningsEverywhere(t *testing.T) {
 	t.Parallel()
 	const settings = "unix-socket-mode: '0666'\ndatastore:\nmachine-name: <no value>\nhistory-events: yes"
@@ -95,7 +115,7 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 		if err != nil || strings.Contains(string(record), pgtest.Password) {
 			t.Errorf("the record is %q, %v", record, err)
 		}
-		if message := s.refuses("datastore:"); !strings.Contains(message, "line 1: datastore is empty") {
+		if message := s.refuses("datastore:"); !testaid.Shows(t, message, "line 1: datastore is empty", "!the value comes from") {
 			t.Errorf("the refusal lacks its explanation: %s", message)
 		}
 		s.refuses("snapshot-schedule: '@daily'\nrestore-if-empty: true")
@@ -103,9 +123,7 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 			t.Error("a refused start has left a database")
 		}
 		s.serve(shared, s.expect(1))
-		_, advice, _ := strings.Cut(s.refuses(""), "run rm ")
-		path, _, _ := strings.Cut(advice, "\n")
-		testaid.Must(t, os.Remove(path))
+		s.reset(s.refuses(""))
 		s.serve("", s.expect(0))
 	})
 	t.Run("the package has first started on SQLite", func(t *testing.T) {
@@ -113,6 +131,8 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 		s.serve("", s.expect(0))
 		s.serve(shared, s.put)
 		s.refuses("")
+		testaid.Must(t, os.Remove(filepath.Join(s.data, layout.LastDatastore))) // as the manual says
+		s.serve("", s.expect(0))
 	})
 	t.Run("another password and other hosts", func(t *testing.T) {
 		s := newSite(t)
@@ -152,8 +172,89 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 		s := newSite(t)
 		s.data = ""
 		s.serve(shared, s.put)
-		if !layout.Lacks(s.dir, "default.keelson") {
-			t.Error("the server has created a directory")
-		}
+		s.refusesEmpty("")
 	})
+}
+
+func TestEmptyOtherData(t *testing.T) {
+	db := pgtest.ForTest(t)
+	in := func(schema string) string { return "\ndatastore: " + db.URL("postgres", "schema="+schema) }
+
+	t.Run("is refused until a reset", func(t *testing.T) {
+		s, other := newSite(t), newSite(t)
+		s.serve(in("prod"), s.put)
+		other.serve(in("prod"), other.expect(1))
+		s.refusesEmpty(in("slip"))
+		s.refusesEmpty("datastore: sqlite://" + s.dir + "/elsewhere")
+		s.serve(in("prod"), s.expect(1))
+		s.reset(s.refusesEmpty(in("slip")))
+		other.serve(in("slip"), other.expect(0))
+		s.serve(in("slip"), s.expect(0))
+	})
+	t.Run("is not the same empty database at another URL", func(t *testing.T) {
+		s := newSite(t)
+		s.serve(in("unused"), s.expect(0))
+		s.serve("datastore: postgres://"+pgtest.User+":"+pgtest.Password+"@localhost/postgres?schema=unused&sslmode=disable&host="+
+			db.Dir()+","+s.dir+"&port="+db.Port(), s.expect(0))
+	})
+	t.Run("is not a restored database", func(t *testing.T) {
+		s := newSite(t)
+		s.serve(in("before"), func() {
+			s.put()
+			clitest.Prints(t, clitest.ExitOK, "snapshot save --from="+s.endpoint+" "+s.dir+"/move.db")
+		})
+		s.configure(in("after"))
+		clitest.Prints(t, clitest.ExitOK, "restore --yes --config-file="+s.file+" "+s.dir+"/move.db")
+		s.serve(in("after"), s.expect(1))
+	})
+	t.Run("needs one step with restore-if-empty", func(t *testing.T) {
+		s := newSite(t)
+		packaged := "restore-if-empty: true\nrestore-origin: own\nsnapshot-schedule: '@every 1s'\nsnapshot-dir: " + t.TempDir()
+		s.configure(packaged + in("packaged"))
+		s.backUp(1)
+		s.reset(s.refuses(packaged))
+		s.serve(packaged, s.expect(0))
+	})
+}
+
+// backUp runs the configured server until it has made n snapshots of different data.
+func (s *site) backUp(n int) {
+	p := clitest.StartProcess(s.t, s.dir, nil, "--config-file="+s.file)
+	p.Says(clitest.Ready)
+	for range n {
+		s.put()
+		p.Says("backup done")
+	}
+	p.Signal(syscall.SIGTERM)
+	p.Ends()
+}
+
+func TestSingleServerRemembersRetentions(t *testing.T) {
+	t.Parallel()
+	s, dir := newSite(t), t.TempDir()
+	backups := "snapshot-schedule: '@every 1s'\nsnapshot-dir: " + dir + "\ncontinuous-backup: " + t.TempDir()
+	status := func(code int, texts ...string) func() {
+		return func() { clitest.Settles(t, code, "status --endpoints="+s.endpoint, texts...) }
+	}
+	s.serve(backups+"\nsnapshot-retention: 3\ncontinuous-backup-retention: 1d", s.put)
+	s.serve(backups, status(clitest.ExitOK)) // the defaults keep more
+
+	s.configure(backups + "\nsnapshot-retention: 30d\ncontinuous-backup-retention: 30d")
+	s.backUp(8)
+	before, _ := filepath.Glob(dir + "/*.db")
+	for _, lost := range []string{"", "\nsnapshot-retention: ''\ncontinuous-backup-retention:"} {
+		s.configure(backups + lost)
+		s.backUp(2)
+		for _, file := range before {
+			testaid.Must(t, clitest.ErrOf(os.Stat(file)))
+		}
+	}
+	s.serve(backups, status(clitest.ExitFailed, "--snapshot-retention=7", "--continuous-backup-retention=168h"))
+	s.serve(backups+"\nsnapshot-retention: 7\ncontinuous-backup-retention: 168h", status(clitest.ExitOK))
+	s.configure(backups)
+	s.backUp(2)
+	if after, _ := filepath.Glob(dir + "/*.db"); len(after) > 8 { // one may be in progress
+		t.Errorf("the confirmed default keeps %d snapshots", len(after))
+	}
+	s.serve(backups, status(clitest.ExitOK))
 }
