@@ -41,9 +41,11 @@ func (l lastDatastore) refusal(selected string) error {
 
 // checkLastDatastore refuses SQLite before anything is opened. A database that is already there is no reason to
 // start: it is from before the shared one, and a restore would have removed the record.
+// A node that joins a cluster gets that cluster's data, which a reset would compete with.
 func (s *settings) checkLastDatastore() error {
 	dir := s.place.Directory()
-	if dir == "" {
+	isAdded := s.Cluster.InitialCluster != "" && s.Cluster.InitialClusterState == ClusterStateExisting
+	if dir == "" || isAdded || len(s.Cluster.Join) > 0 {
 		return nil
 	}
 	if last, found := readLastDatastore(dir); found {
@@ -76,6 +78,9 @@ func (s *Server) refuseOtherEmptyData(ctx context.Context) error {
 // That is only a safeguard, so a server that cannot write there serves all the same.
 func (s *Server) rememberDatastore(ctx context.Context) {
 	data, dir := s.backend.newest().data, s.set.DataDir
+	if s.backend.node != nil { // it has joined a cluster
+		_ = os.Remove(filepath.Join(s.set.place.Directory(), layout.LastDatastore)) // there rarely is one
+	}
 	if sharedOf(data) == nil || s.set.Kine != nil { // kine's endpoint selects the directory, too
 		return
 	}

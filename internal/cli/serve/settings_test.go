@@ -161,6 +161,19 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 			}
 		})
 	}
+	t.Run("a node that joins gets its data from the cluster", func(t *testing.T) {
+		s := newSite(t)
+		node, record := "initial-cluster: default=unix://"+s.dir+"/peer", filepath.Join(s.data, layout.LastDatastore)
+		s.serve(shared, s.put)
+		s.refuses("initial-cluster-state: existing")
+		s.configure("join: unix://" + s.dir + "/other\nlisten-peer-urls: unix://" + s.dir + "/peer")
+		clitest.Prints(t, clitest.ExitOK, "--check-config="+s.file)
+		s.reset(s.refuses(node))
+		s.serve(node, s.put)
+		testaid.Must(t, os.WriteFile(record, []byte("postgres://"), 0o600))
+		s.serve(node+"\ninitial-cluster-state: existing", s.expect(1))
+		s.serve(node, s.expect(1))
+	})
 	t.Run("nowhere to write", func(t *testing.T) {
 		s := newSite(t)
 		testaid.Must(t, os.MkdirAll(filepath.Join(s.data, layout.LastDatastore+".tmp"), 0o700)) // which fails the write, also for root
