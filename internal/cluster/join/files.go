@@ -58,15 +58,15 @@ func (p *Plan) namedFiles(changed [][2]string) (files []file) {
 	return files
 }
 
-func (p *Plan) lacks(path string) bool {
-	_, err := os.Stat(p.Root + path)
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
 	return errors.Is(err, os.ErrNotExist)
 }
 
 // missingFiles returns a line for each file that the operator has to copy.
 func (p *Plan) missingFiles(changed [][2]string) (lines string) {
 	for _, f := range p.namedFiles(changed) {
-		if p.lacks(f.path) {
+		if isMissing(f.path) {
 			lines += "\n  " + f.path + " (" + f.purpose + ")"
 		}
 	}
@@ -101,12 +101,12 @@ func (p *Plan) errNoToken() error {
 func (p *Plan) planAccess(ctx context.Context, changed [][2]string) error {
 	var own, foreign []string
 	for _, f := range p.namedFiles(changed) {
-		switch path := p.Root + f.path; {
-		case !p.IsDenied(ctx, path):
-		case strings.HasPrefix(path, filepath.Dir(p.ConfigFile)+"/"):
-			own = append(own, path)
+		switch {
+		case !p.IsDenied(ctx, f.path):
+		case strings.HasPrefix(f.path, filepath.Dir(p.ConfigFile)+"/"):
+			own = append(own, f.path)
 		default:
-			foreign = append(foreign, shellquote.Word(path))
+			foreign = append(foreign, shellquote.Word(f.path))
 		}
 	}
 	if len(foreign) > 0 {

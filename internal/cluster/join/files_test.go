@@ -20,22 +20,24 @@ import (
 )
 
 const (
-	public    = "backup-encrypt-to:/pub "
-	encrypted = public + "backup-identity-file:/key "
+	public    = "backup-encrypt-to:~/pub "
+	encrypted = public + "backup-identity-file:~/key "
 )
 
-func settingsOf(words string) map[string]string {
+// settingsOf puts root in the place of each ~.
+func settingsOf(root, words string) map[string]string {
 	settings := map[string]string{}
 	for _, word := range strings.Fields(words) {
 		key, value, _ := strings.Cut(word, ":")
-		settings[key] = value
+		settings[key] = strings.ReplaceAll(value, "~", root)
 	}
 	return settings
 }
 
 // machineWith returns one that has the package's restore-if-empty, these further settings, and these files.
 func machineWith(t *testing.T, words, files string) *switchover.Machine {
-	root, own := t.TempDir(), settingsOf("restore-if-empty:true "+words)
+	root := t.TempDir()
+	own := settingsOf(root, "restore-if-empty:true "+words)
 	for _, name := range strings.Fields(files + " keelson.yaml") {
 		testaid.Must(t, os.WriteFile(filepath.Join(root, name), nil, 0o600))
 	}
@@ -50,7 +52,7 @@ func machineWith(t *testing.T, words, files string) *switchover.Machine {
 var listedFile = regexp.MustCompile(`(?m)^  (/\S+)`)
 
 func TestFilesAndInheritedSettings(t *testing.T) {
-	const bucket, jwt = "continuous-backup:s3://b has-s3-keys:true ", "auth-token:jwt,priv-key=/jwt,ttl=5m "
+	const bucket, jwt = "continuous-backup:s3://b has-s3-keys:true ", "auth-token:jwt,priv-key=~/jwt,ttl=5m "
 	for name, tt := range map[string]struct {
 		job                 Job
 		cluster, own, files string
@@ -58,20 +60,20 @@ func TestFilesAndInheritedSettings(t *testing.T) {
 		missing, takes      string
 	}{
 		"all at once": {
-			cluster: encrypted + bucket + jwt + "snapshot-s3-ca-file:/ca", own: "cert-file:/crt",
+			cluster: encrypted + bucket + jwt + "snapshot-s3-ca-file:~/ca", own: "cert-file:~/crt",
 			missing: "/ca /crt /etc/keelson/s3.env /jwt /key /pub",
 		},
 		"both keys are there":       {cluster: encrypted, files: "pub key", takes: encrypted},
-		"keys and files":            {cluster: "backup-encrypt-to:age1abc,/pub,/more", files: "pub", missing: "/more"},
+		"keys and files":            {cluster: "backup-encrypt-to:age1abc,~/pub,~/more", files: "pub", missing: "/more"},
 		"no private key anywhere":   {cluster: public, files: "pub", takes: public + "restore-if-empty:false"},
-		"its own private key":       {cluster: public, own: "backup-identity-file:/mine", files: "pub mine", takes: public},
+		"its own private key":       {cluster: public, own: "backup-identity-file:~/mine", files: "pub mine", takes: public},
 		"it restores nothing":       {cluster: encrypted, own: "restore-if-empty:false", files: "pub", takes: public},
 		"it has the public key":     {cluster: encrypted, own: public, files: "pub", missing: "/key"},
 		"it has another public key": {cluster: encrypted, own: "backup-encrypt-to:age1abc"},
-		"encryption is off":         {cluster: "backup-encrypt-to:none backup-identity-file:/key", takes: "backup-encrypt-to:none"},
-		"a file for S3":             {cluster: bucket + "snapshot-s3-env-file:/env", missing: "/env"},
-		"its own keys for S3":       {cluster: bucket + "snapshot-s3-env-file:/env", hasS3Keys: true, takes: "continuous-backup:s3://b"},
-		"a recovery":                {job: JobRestore, own: encrypted + "key-file:/tls", missing: "/key /pub /tls"},
+		"encryption is off":         {cluster: "backup-encrypt-to:none backup-identity-file:~/key", takes: "backup-encrypt-to:none"},
+		"a file for S3":             {cluster: bucket + "snapshot-s3-env-file:~/env", missing: "/env"},
+		"its own keys for S3":       {cluster: bucket + "snapshot-s3-env-file:~/env", hasS3Keys: true, takes: "continuous-backup:s3://b"},
+		"a recovery":                {job: JobRestore, own: encrypted + "key-file:~/tls", missing: "/key /pub /tls"},
 		"a new cluster":             {job: JobFound, own: encrypted, files: "pub", missing: "/key"},
 		"a member":                  {job: JobKeep, cluster: encrypted},
 	} {
@@ -79,12 +81,12 @@ func TestFilesAndInheritedSettings(t *testing.T) {
 		if p.Job == "" {
 			p.Job = JobAdd
 		}
-		p.Settings, p.HasS3Keys = settingsOf(tt.cluster), tt.hasS3Keys
+		p.Settings, p.HasS3Keys = settingsOf(p.Root, tt.cluster), tt.hasS3Keys
 		changed := p.sharedSettings()
 		err := p.checkStart(changed)
 		var missing []string
 		for _, found := range listedFile.FindAllStringSubmatch(fmt.Sprint(err), -1) {
-			missing = append(missing, found[1])
+			missing = append(missing, strings.TrimPrefix(found[1], p.Root))
 		}
 		if slices.Sort(missing); strings.Join(missing, " ") != tt.missing || errors.Is(err, ErrNoFile) != (tt.missing != "") {
 			t.Errorf("%s: %v", name, err)
@@ -93,7 +95,7 @@ func TestFilesAndInheritedSettings(t *testing.T) {
 		for _, setting := range changed {
 			takes[setting[0]] = setting[1]
 		}
-		if err == nil && !maps.Equal(takes, settingsOf(tt.takes)) {
+		if err == nil && !maps.Equal(takes, settingsOf(p.Root, tt.takes)) {
 			t.Errorf("%s: it takes %v", name, takes)
 		}
 	}
@@ -103,15 +105,16 @@ func TestFilesAndInheritedSettings(t *testing.T) {
 func TestInheritWithEncryption(t *testing.T) {
 	for cluster, want := range map[string]string{encrypted: encrypted, public: public + "restore-if-empty:false"} {
 		m := machineWith(t, "", "")
-		if err := Inherit(m, "https://10.0.0.2:2380", settingsOf(cluster)); !strings.Contains(fmt.Sprint(err), "/pub") || exists(m.DataDir) {
+		err := Inherit(m, "https://10.0.0.2:2380", settingsOf(m.Root, cluster))
+		if !strings.Contains(fmt.Sprint(err), "/pub") || exists(m.DataDir) {
 			t.Errorf("without the files: %v", err)
 		}
 		m = machineWith(t, "", "pub key")
-		if err := Inherit(m, "https://10.0.0.2:2380", settingsOf(cluster)); !errors.Is(err, clusterspec.ErrInherited) {
+		if err := Inherit(m, "https://10.0.0.2:2380", settingsOf(m.Root, cluster)); !errors.Is(err, clusterspec.ErrInherited) {
 			t.Fatal(err)
 		}
 		got, err := generated.Settings{generated.InheritKey: {}}.Inherited(filepath.Join(m.DataDir, layout.Inherited), nil)
-		if err != nil || !maps.Equal(got, settingsOf(want)) {
+		if err != nil || !maps.Equal(got, settingsOf(m.Root, want)) {
 			t.Errorf("%s: %v, %v", cluster, got, err)
 		}
 	}

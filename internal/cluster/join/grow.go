@@ -80,7 +80,7 @@ func (p *Plan) inherits(key string) bool {
 	case !isShared || p.Job != JobAdd || p.HasSetting(key):
 		return false
 	case key == identityKey:
-		return p.needsPrivateKey() || !p.lacks(shared)
+		return p.needsPrivateKey() || !isMissing(shared)
 	case key == s3FileKey:
 		return !p.HasS3Keys
 	}
