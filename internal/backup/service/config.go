@@ -80,8 +80,11 @@ func (s *Service) parseContinuous() (err error) {
 		return errors.New("--backup-encrypt-to needs --continuous-backup or --snapshot-schedule")
 	case s.RestoreIfEmpty && s.Continuous == "" && s.Schedule == "":
 		return errors.New("--restore-if-empty needs --continuous-backup or --snapshot-schedule")
-	case s.RestoreIfEmpty && s.keys.Encrypts() && !s.keys.CanDecrypt():
+	case s.RestoreIfEmpty && s.keys.Encrypts() && s.IdentityFile == "":
 		return errors.New("--restore-if-empty needs --backup-identity-file with a private key for --backup-encrypt-to: add it, or turn --restore-if-empty off")
+	case s.RestoreIfEmpty && s.keys.Encrypts() && !s.keys.CanDecrypt():
+		return fmt.Errorf("the private key in --backup-identity-file %s does not match --backup-encrypt-to, so it cannot restore "+
+			"the backups: copy both key files again, from another server or from the keys that you saved", s.IdentityFile)
 	case s.Continuous == "":
 		return nil
 	case isSwitch(s.Continuous):

@@ -2,10 +2,14 @@ package service_test
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -41,7 +45,13 @@ func TestBackupConfig(t *testing.T) {
 func TestContinuousBackupConfig(t *testing.T) {
 	t.Parallel()
 	const key = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
+	other, err := age.GenerateX25519Identity()
+	testaid.Must(t, err)
+	otherKey := t.TempDir() + "/backup.key"
+	testaid.Must(t, os.WriteFile(otherKey, []byte(other.String()), 0o600))
 	for want, b := range map[string]embed.BackupConfig{
+		otherKey + " does not match": {Continuous: "dir", RestoreIfEmpty: true, EncryptTo: key, IdentityFile: otherKey},
+
 		"needs --continuous-backup":    {RestoreIfEmpty: true},
 		"or --snapshot-schedule":       {EncryptTo: key},
 		"needs --backup-identity-file": {Continuous: "dir", RestoreIfEmpty: true, EncryptTo: key},
