@@ -139,13 +139,15 @@ func (s *settings) judgeFiles() (warnings []string) {
 // refusing them would fail a move in the middle of its outage.
 func (s *settings) judgeDatastore() (warnings []string) {
 	dir := s.place.Directory()
-	if s.Kine != nil { // its datastore is not known yet
-		return nil
+	isShared := dir == ""
+	if k := s.Kine; k != nil { // before the takeover, the datastore is a stand-in
+		isShared = k.Endpoint != "" && !strings.HasPrefix(k.Endpoint, "sqlite://")
 	}
-	if s.LazySync > 0 && (dir == "" || drivers.StartsAsNode(dir, &s.data)) {
+	isNode := func() bool { return dir != "" && drivers.StartsAsNode(dir, &s.data) }
+	if s.LazySync > 0 && (isShared || isNode()) {
 		warnings = append(warnings, "--lazy-sync has no effect, because only a single server on SQLite defers syncs: remove it")
 	}
-	if flags := s.Cluster.FlagsForNodes(); len(flags) > 0 && dir == "" {
+	if flags := s.Cluster.FlagsForNodes(); len(flags) > 0 && isShared {
 		warnings = append(warnings, "these flags have no effect on a shared database: remove "+strings.Join(flags, ", "))
 	}
 	return warnings

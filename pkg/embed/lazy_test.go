@@ -126,3 +126,15 @@ func TestLazySyncReportsStall(t *testing.T) {
 		return slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "the disk is slow") })
 	})
 }
+
+func TestLazySyncInKineMode(t *testing.T) {
+	t.Parallel()
+	for endpoint, warns := range map[string]bool{
+		"": false, "sqlite://state.db": false, "postgres://u@127.0.0.1/d": true, "mysql://u@tcp(127.0.0.1)/d": true,
+	} {
+		cfg := Config{Kine: &KineConfig{Endpoint: endpoint}, LazySync: time.Minute}
+		if got := strings.Join(cfg.Judge(), "\n"); strings.Contains(got, "--lazy-sync") != warns {
+			t.Errorf("%q: %q", endpoint, got)
+		}
+	}
+}

@@ -42,8 +42,6 @@ var ownedVariables = []string{
 
 // settings are the values of kine's flags.
 type settings struct {
-	lazySync time.Duration // withheld from the server while its datastore is takeover.StandIn
-
 	endpoint, listen, metrics, logFormat string
 	database                             takeover.Options
 	certFile, keyFile, trustedCAFile     string
@@ -151,9 +149,6 @@ func (s *settings) load(environ []string) (*config.Config, error) {
 			return nil, config.Usagef("%s%s cannot be used in kine mode, where --endpoint selects the data: unset it", config.EnvPrefix, suffix)
 		}
 	}
-	if environ, err = s.takeLazySync(environ); err != nil {
-		return nil, err
-	}
 	s.inheritTLS(environ)
 	args, err := s.serverArgs()
 	if err != nil {
@@ -179,20 +174,6 @@ func (s *settings) load(environ []string) (*config.Config, error) {
 		err = config.Usagef("%s is for the nodes of a Raft cluster, and cannot be used in kine mode: unset it", variableOf(forNodes[0]))
 	}
 	return c, err
-}
-
-// takeLazySync moves its variable from environ to s. The server can check it only after the
-// takeover, which is too late to refuse it.
-func (s *settings) takeLazySync(environ []string) (_ []string, err error) {
-	name := variableOf("--lazy-sync")
-	value := cmp.Or(cli.LookupEnviron(environ, name), "0")
-	switch s.lazySync, err = time.ParseDuration(value); {
-	case err != nil || s.lazySync < 0:
-		return nil, config.Usagef("%s=%q: use a time such as 1m", name, value)
-	case s.lazySync > 0 && s.endpoint != "" && !strings.HasPrefix(s.endpoint, "sqlite://"):
-		return nil, config.Usagef("%s is only for a single server on SQLite: unset it", name)
-	}
-	return slices.DeleteFunc(slices.Clone(environ), func(pair string) bool { return strings.HasPrefix(pair, name+"=") }), nil
 }
 
 // serverArgs returns keelson's flags for everything but the data.

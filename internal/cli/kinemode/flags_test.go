@@ -60,7 +60,8 @@ func TestFlags(t *testing.T) {
 		{"", "KEELSON_FORCE_NEW_CLUSTER=true", "KEELSON_FORCE_NEW_CLUSTER is for the nodes"},
 		{"", "KEELSON_WAL_DIR=/wal", "KEELSON_WAL_DIR is for the nodes"},
 		{"", "KEELSON_LAZY_SYNC=1m", "history=0s []"},
-		{"--endpoint=mysql://u@tcp(h)/d", "KEELSON_LAZY_SYNC=1m", "only for a single server on SQLite"},
+		{"--endpoint=mysql://u@tcp(h)/d", "KEELSON_LAZY_SYNC=1m", "history=0s []"},
+		{"", "KEELSON_LAZY_SYNC=-1m", "negative"},
 		{"--endpoint=mysql://u:secret@tcp(h)/d?typo=1", "", `--endpoint: mysql: URL: it has the unknown parameter "typo"`},
 		{"", "KINE_DEBUG=maybe", `KINE_DEBUG="maybe" is not a valid value`},
 		{"", "KINE_S3_BUCKET=b", "t4 driver"},
@@ -74,7 +75,7 @@ func TestFlags(t *testing.T) {
 		{"--history-retention=long", "", "--history-retention"},
 		{"--backup-encrypt-to=a --backup-encrypt-to=b", "", "set twice"},
 		{"--listen-client-urls=unix:///k", "", "--listen-client-urls is ignored"},
-		{"--lazy-sync=1m --endpoint=mysql://u@tcp(h)/d", "", "--lazy-sync is only for"},
+		{"--lazy-sync=1m --endpoint=mysql://u@tcp(h)/d", "", "history=0s []"},
 		{"postgres://u:secret@h", "", "only flags"},
 		{"--endpoint:postgres://u:secret@h", "", "malformed"},
 	} {

@@ -54,7 +54,6 @@ func run(ctx context.Context, s *settings, environ []string) error {
 		return err
 	}
 	c.Server.Host = cli.HostOf(ctx)
-	c.Server.LazySync = s.lazySync
 	c.Server.Kine = &embed.KineConfig{Endpoint: s.endpoint, Database: s.database}
 	return serve.RunWith(ctx, c, func(log *logrus.Entry) {
 		log.Logger.AddHook(kineFlags{})
