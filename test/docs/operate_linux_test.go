@@ -105,6 +105,11 @@ func changeDatastore(t *testing.T, site *docspage.Site, route []string) {
 		}
 		onAll(staying, checkSettings)
 		if to == "postgres" {
+			last.Do(docspage.Block{Text: checkSettings.Text, Output: "…remove…--election-timeout…"})
+			last.Run("sed -i -E '/^(lazy-sync|election-timeout):/d' /etc/keelson/keelson.yaml.next")
+			if out := last.Do(checkSettings); strings.Contains(out, "no effect") {
+				t.Errorf("a warning remains: %s", out)
+			}
 			last.Run("cp /etc/keelson/db-password right; echo wrong >/etc/keelson/db-password")
 			last.Refuses(rehearse.Text, "password authentication failed")
 			last.Run("cp right /etc/keelson/db-password")
