@@ -44,7 +44,8 @@ func (r *Report) judgeClients(n *Node) {
 func (r *Report) judgeLockout(n *Node) {
 	if n.LockedOut {
 		r.add(CodeLockedOut, n, n.Label()+" refuses a kube-apiserver that has no user or lacks rights, so its Kubernetes API is down.",
-			"Run etcdctl auth disable as the user root. kube-apiserver cannot send a password, so it needs a client certificate "+
+			"If that server has lost the setting --client-cert-auth, set it again, and restart the server. "+
+				"Otherwise run etcdctl auth disable as the user root. kube-apiserver cannot send a password, so it needs a client certificate "+
 				"before authentication is turned on: see docs/auth.md.")
 	}
 	if n.LockoutRisk != "" {

@@ -120,6 +120,7 @@ type Node struct {
 
 	// Only while authentication is off; hidden from tenants.
 	APIServers  []APIServer `json:"api_servers,omitempty"`
+	JustStarted bool        `json:"just_started,omitempty"` // so APIServers may lack some
 	LockoutRisk string      `json:"lockout_risk,omitempty"` // what turning it on would do; only once there is a user root
 
 	ClockAheadSeconds *float64 `json:"clock_ahead_seconds,omitempty"` // of the database's clock

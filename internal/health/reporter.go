@@ -84,10 +84,11 @@ type Reporter struct {
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
 	Refusal    func(peerURLs []string) error // of its certificates by others; may be nil
 	NextBackup func(after time.Time) time.Time
-	Describe   func(*Node)        // adds Protection, Archive and the backups' locations; may be nil
-	APIServers func() []APIServer // may be nil
-	Progress   func() Progress    // may be nil
-	Dirs       []string           // that hold its data; may be empty strings
+	Describe   func(*Node)     // adds Protection, Archive and the backups' locations; may be nil
+	Progress   func() Progress // may be nil
+	Dirs       []string        // that hold its data; may be empty strings
+
+	APIServers func() (seen []APIServer, justStarted bool) // may be nil
 
 	Acknowledge func(context.Context) // clears the notices of Origin, and an alarm NOSPACE that would stay
 

@@ -70,10 +70,12 @@ func (r *Report) judgeSettings(n *Node) {
 	}
 }
 
+// SocketAdvice is the next step for CodeSocket.
+const SocketAdvice = "Fix that cause, and keelson creates the socket within seconds. If systemd provides its directory, restart keelson."
+
 func (r *Report) judgeSocket(n *Node) {
 	if n.LostSocket != "" {
-		r.add(CodeSocket, n, n.Label()+" has lost the file of a unix socket, so nobody can connect there: "+n.LostSocket+".",
-			"Fix that cause, and keelson creates the socket within seconds. If systemd provides its directory, restart keelson.")
+		r.add(CodeSocket, n, n.Label()+" has lost the file of a unix socket, so nobody can connect there: "+n.LostSocket+".", SocketAdvice)
 	}
 }
 

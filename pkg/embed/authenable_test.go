@@ -145,19 +145,106 @@ func TestEnableAsksOtherServers(t *testing.T) {
 			awaitReady(t, second)
 			root, apiServer := connect("root"), connectThere(onSocket)
 			addUsers(t, root, "root api")
+			checkHealth := func() error { return errorOf(apiServer.Get(t.Context(), "/registry/health")) } // a write would make new nodes wait
 			testaid.Eventually(t, "the first server learns of it", func() bool {
-				return renewLease(t, apiServer) == nil && len(first.reporter.OtherAPIServers(t.Context())) == 1
+				err := checkHealth()
+				seen, _ := first.reporter.OtherAPIServers(t.Context())
+				return err == nil && len(seen) == 1
 			})
-			if _, err := root.AuthEnable(testaid.Context(t)); status.Code(err) != codes.FailedPrecondition {
-				t.Fatalf("enable: %v", err)
-			}
+			refusesEnable(t, root, "would be locked out")
 
 			testaid.Must(t, apiServer.Close())
 			apiServer = connectThere("api")
 			testaid.Eventually(t, "authentication is on", func() bool {
-				return renewLease(t, apiServer) == nil && errorOf(root.AuthEnable(t.Context())) == nil
+				return checkHealth() == nil && errorOf(root.AuthEnable(t.Context())) == nil
 			})
 			testaid.Must(t, renewLease(t, apiServer))
+		})
+	}
+}
+
+func refusesEnable(t *testing.T, c *clientv3.Client, reason string) {
+	t.Helper()
+	if _, err := c.AuthEnable(testaid.Context(t)); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), reason) {
+		t.Fatalf("enable: %v, want %q", err, reason)
+	}
+}
+
+func awaitEnable(t *testing.T, c *clientv3.Client) {
+	t.Helper()
+	testaid.Eventually(t, "authentication is on", func() bool { return errorOf(c.AuthEnable(t.Context())) == nil })
+}
+
+func TestEnableAfterRestart(t *testing.T) {
+	t.Parallel()
+	for key, waits := range map[string]bool{
+		apiServerLease: true, "/tenant/leases/kube-system/apiserver-abc": true, "compact_rev_key": true,
+		"/registry/images/a": false, "/bootstrap/a": false,
+	} {
+		t.Run(strings.ReplaceAll(key, "/", "_"), func(t *testing.T) {
+			t.Parallel()
+			cfg := Config{DataDir: testaid.ShortDir(t)}
+			s, connect := startWithCertificates(t, cfg, true)
+			addUsers(t, connect("root"), "root")
+			testaid.Must(t, errorOf(connect(onSocket).Put(testaid.Context(t), key, "")))
+			testaid.Must(t, s.Close())
+			_, connect = startWithCertificates(t, cfg, true)
+			if waits {
+				refusesEnable(t, connect("root"), "try again in 30 seconds")
+			} else {
+				testaid.Must(t, errorOf(connect("root").AuthEnable(testaid.Context(t))))
+			}
+		})
+	}
+}
+
+// TestEnableWaitsForOtherServers follows the advice of the refusals, with a kube-apiserver that stays stopped.
+func TestEnableWaitsForOtherServers(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, configs := range map[string]func(*testing.T) []Config{
+		"cluster": func(t *testing.T) (all []Config) {
+			dir := testaid.ShortDir(t)
+			for i := range 3 {
+				all = append(all, nodeConfig(dir, i+1, ClusterStateNew, 1, 2, 3))
+			}
+			return all
+		},
+		"PostgreSQL": func(t *testing.T) []Config {
+			url := pgtest.ForTest(t).URL("postgres")
+			return []Config{{Name: "n1", Datastore: url}, {Name: "n2", Datastore: url}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all := configs(t)
+			first, connect := startWithCertificates(t, all[0], true)
+			var last *Server
+			for _, cfg := range all[1:] {
+				last, _ = startWithCertificates(t, cfg, true)
+			}
+			awaitReady(t, first)
+			awaitReady(t, last)
+			root, lastConfig := connect("root"), all[len(all)-1]
+			addUsers(t, root, "root")
+			testaid.Must(t, errorOf(root.Put(testaid.Context(t), apiServerLease, "")))
+			awaitEnable(t, root)
+			testaid.Must(t, errorOf(root.AuthDisable(testaid.Context(t))))
+
+			testaid.Must(t, last.Close())
+			if name == "cluster" {
+				refusesEnable(t, root, lastConfig.Name+" does not answer")
+			}
+			last, _ = startWithCertificates(t, lastConfig, true)
+			awaitReady(t, last)
+			testaid.Eventually(t, "the refusal names the new server", func() bool {
+				_, err := root.AuthEnable(t.Context())
+				if err == nil {
+					t.Fatal("authentication is on")
+				}
+				return strings.Contains(err.Error(), lastConfig.Name) && strings.Contains(err.Error(), "has just started")
+			})
+			awaitEnable(t, root)
 		})
 	}
 }

@@ -45,6 +45,7 @@ type Server struct {
 	monitor   *health.Monitor
 	readiness readiness
 	run       *startup.Run
+	noteLost  func(socket string) // tells commands on this machine
 	registry  *prometheus.Registry
 	grpc      *grpc.Server
 	gateway   *gateway.Gateway // nil: no JSON
@@ -166,6 +167,7 @@ func (s *Server) Close() error {
 // the data, the addresses. resolve has inspected the directory and checked the settings against it.
 func (s *Server) open(ctx context.Context) (err error) {
 	ctx, reason := startup.Track(ctx, s.set.Host)
+	s.noteLost = startup.SocketRecorder(ctx)
 	if err := s.loadCertificates(ctx); err != nil {
 		return err
 	}
@@ -209,6 +211,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	s.logIfEmpty()
+	for _, warning := range s.judgeUsers() {
+		s.log.Warn(warning)
+	}
 	s.rememberDatastore(ctx)
 	if err := s.build(); err != nil {
 		return err

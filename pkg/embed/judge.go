@@ -42,13 +42,32 @@ func (s *settings) logWarnings() {
 
 // settingWarnings returns those of the status.
 func (s *Server) settingWarnings() []string {
-	warnings := s.set.judge(s.backend.newest().store.Auth().Enabled())
+	warnings := append(s.set.judge(s.backend.newest().store.Auth().Enabled()), s.judgeUsers()...)
 	if s.set.Kine != nil { // as in the log of kine mode, where --cert-file is the database's
 		for i, warning := range warnings {
 			warnings[i] = takeover.InKineFlags(warning)
 		}
 	}
 	return warnings
+}
+
+// judgeUsers finds the users who cannot log in. It needs the data, so --check-config cannot show its result.
+func (s *Server) judgeUsers() []string {
+	users := s.backend.newest().store.Auth()
+	needsCertificate := func(name string) bool {
+		u, _ := users.User(name)
+		return u.NoPassword
+	}
+	if !users.Enabled() || !s.set.ignoresCommonNames() || !slices.ContainsFunc(users.Users(), needsCertificate) {
+		return nil
+	}
+	return []string{"authentication is on, but certificates name no users, so users without a password, such as kube-apiserver, " +
+		"are locked out: set --client-cert-auth, and restart keelson"}
+}
+
+// ignoresCommonNames reports whether clients need certificates, which do not log them in.
+func (s *settings) ignoresCommonNames() bool {
+	return s.TLS.TrustedCAFile != "" && !s.TLS.ClientCertAuth
 }
 
 // judgeClients finds the URLs that serve the data to anyone who can reach them.

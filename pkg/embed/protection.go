@@ -73,7 +73,7 @@ func (s *Server) lockoutRisk() string {
 	if _, hasRoot := users.User(auth.Root); !hasRoot || users.Enabled() {
 		return ""
 	}
-	if s.set.TLS.TrustedCAFile != "" && !s.set.TLS.ClientCertAuth {
+	if s.set.ignoresCommonNames() {
 		return "clients would need a password, because their certificates name no users: set --client-cert-auth"
 	}
 	return s.api.LockoutRisk()

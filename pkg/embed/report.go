@@ -37,7 +37,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		s.disarmStaleAlarms(ctx)
 		s.CheckHealth()
 	}
-	p.APIServers = func() []health.APIServer { return s.api.APIServers() } // s.api is set later
+	p.APIServers = func() ([]health.APIServer, bool) { return s.api.APIServers() } // s.api is set later
 	p.Self.Protection = &health.Protection{Has: s.set.protection.Has}
 	if s.set.place.Directory() == "" {
 		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")

@@ -75,6 +75,7 @@ func (s *Server) build() error {
 		Logger:               s.log,
 		Auth:                 server.AuthConfig{Tokens: set.AuthToken, BcryptCost: int(set.BcryptCost), ClientCertAuth: set.TLS.ClientCertAuth},
 		OtherAPIServers:      s.reporter.OtherAPIServers,
+		WhyNotReady:          s.socketError,
 	}
 	if set.Tracing.Enable {
 		if s.traces, err = newTraces(&set.Tracing, s.log); err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/listen"
 )
@@ -127,9 +128,22 @@ func (s *Server) checkSockets(ctx context.Context) {
 			s.log.WithField("url", b.url.String()).Warn("the socket's file was removed or replaced, and has been created again")
 		}
 	}
-	if changed := s.readiness.setLostSocket(lost); changed {
-		s.CheckHealth()
+	s.noteLost(lost)
+	if changed := s.readiness.setLostSocket(lost); !changed {
+		return
 	}
+	if err := s.socketError(); err != nil {
+		s.log.Error(err.Error())
+	}
+	s.CheckHealth()
+}
+
+// socketError returns nil unless a socket is lost.
+func (s *Server) socketError() error {
+	if lost := s.readiness.lost(); lost != "" {
+		return fmt.Errorf("the file of a unix socket is lost, and cannot be created again: %s. %s", lost, health.SocketAdvice)
+	}
+	return nil
 }
 
 func hasSocket(listeners []boundListener) bool {

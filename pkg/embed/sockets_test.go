@@ -48,6 +48,11 @@ func TestLostSocketIsAProblem(t *testing.T) {
 	testaid.Must(t, os.WriteFile(path+".new", nil, 0o600))
 	testaid.Must(t, os.Rename(path+".new", path))
 	expect(http.StatusServiceUnavailable, health.Unhealthy)
+	for _, check := range []string{"/readyz", "/health"} {
+		if _, body := fetch(t, metrics, check); !testaid.Shows(t, body, path, "restart keelson", "!starting or stopping") {
+			t.Errorf("%s: %s", check, body)
+		}
+	}
 	testaid.Must(t, os.Remove(path))
 	expect(http.StatusOK, health.OK)
 	etcdtest.PutSome(t, clientOf(t, s), "a")

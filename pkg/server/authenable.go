@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
@@ -30,6 +32,9 @@ type APIServer = health.APIServer
 
 // apiServers remembers who has sent kube-apiserver's requests while authentication is off.
 type apiServers struct {
+	// unsureUntil is when every kube-apiserver from before the start has had time to reconnect. It is zero if there was none.
+	unsureUntil time.Time
+
 	mu   sync.Mutex
 	seen map[health.Identity]sighting // mu
 }
@@ -94,16 +99,49 @@ func (s *Server) identityOf(ctx context.Context) (who health.Identity) {
 }
 
 // APIServers returns the kube-apiservers that have recently used this server, while authentication is off.
-func (s *Server) APIServers() []APIServer {
+// A server that has just started may have missed some.
+func (s *Server) APIServers() (seen []APIServer, justStarted bool) {
 	if s.authEnabled() {
-		return nil
+		return nil, false
 	}
-	return s.apiServers.list(time.Now())
+	now := time.Now()
+	return s.apiServers.list(now), now.Before(s.apiServers.unsureUntil)
+}
+
+// expectAPIServers runs at the start. The data of a node may be behind, so it cannot rule out earlier clients.
+func (s *Server) expectAPIServers() {
+	if revision, _ := s.data.Newest().Store.Revision(); revision > 1 || s.cfg.Cluster != nil {
+		s.apiServers.unsureUntil = time.Now().Add(lockoutRetry)
+	}
+}
+
+// holdsKubernetes reports whether a kube-apiserver has written to the data. It reads all keys, since any prefix is possible.
+func (s *Server) holdsKubernetes(ctx context.Context) (found bool, err error) {
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}
+	err = s.data.Newest().Store.RangeStream(auth.Internal(ctx), all, func(chunk *pb.RangeResponse) error {
+		found = found || slices.ContainsFunc(chunk.Kvs, func(kv *mvccpb.KeyValue) bool { return isAPIServerKey(kv.Key) })
+		return ctx.Err()
+	})
+	return found, err
+}
+
+// allAPIServers returns those of all servers. If some may be missing, doubt says why, and what to do.
+func (s *Server) allAPIServers(ctx context.Context) (all []APIServer, doubt string) {
+	all, justStarted := s.APIServers()
+	if justStarted {
+		doubt = health.JustStarted("this server")
+	}
+	if s.cfg.OtherAPIServers == nil {
+		return all, doubt
+	}
+	others, otherDoubt := s.cfg.OtherAPIServers(ctx)
+	return append(all, others...), cmp.Or(doubt, otherDoubt)
 }
 
 // LockoutRisk says why this server would refuse a kube-apiserver once authentication is on, or returns "".
 func (s *Server) LockoutRisk() string {
-	return apiServerObstacle(s.data.Newest().Store.Auth(), s.APIServers())
+	seen, _ := s.APIServers()
+	return apiServerObstacle(s.data.Newest().Store.Auth(), seen)
 }
 
 // checkEnable refuses an AuthEnable that would lock someone out.
@@ -122,12 +160,17 @@ func checkEnable(ctx context.Context, s *Server, _ any) error {
 	if why := s.authn.callerObstacle(users, caller); why != "" {
 		return refuse("you could not turn it off again, because " + why)
 	}
-	clients := s.APIServers()
-	if s.cfg.OtherAPIServers != nil {
-		clients = append(clients, s.cfg.OtherAPIServers(ctx)...)
-	}
+	clients, doubt := s.allAPIServers(ctx)
 	if why := apiServerObstacle(users, clients); why != "" {
 		return refuse(why)
+	}
+	if doubt != "" {
+		switch found, err := s.holdsKubernetes(ctx); {
+		case err != nil:
+			return toStatus(ctx, err)
+		case found:
+			return refuse("keelson cannot tell yet whether a kube-apiserver would be locked out, because " + doubt)
+		}
 	}
 	if why := obstacle(users, caller, auth.Request{Level: auth.RootRole}); why != "" && caller.HasCertificate {
 		s.log.Warn("the client that turns authentication on will need root's password, because " + why)

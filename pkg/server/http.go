@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -161,7 +162,7 @@ func (s *Server) checkSerializable(ctx context.Context) error {
 
 func (s *Server) checkLinearizable(ctx context.Context) error {
 	if !s.ready.Load() {
-		return errNotReady
+		return cmp.Or(s.cfg.WhyNotReady(), errNotReady)
 	}
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()

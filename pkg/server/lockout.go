@@ -9,11 +9,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/keelson-io/keelson/internal/health"
 )
 
 const (
-	// A running kube-apiserver renews its lease every 10 s, so a refusal counts this long even if another one is served.
-	lockoutRetry = 30 * time.Second
+	// A refusal counts this long even if another kube-apiserver is served.
+	lockoutRetry = health.APIServerSilence
 
 	// A kubelet restarts a failing kube-apiserver after 5 minutes at most.
 	lockoutMemory = 6 * time.Minute
@@ -75,10 +77,14 @@ func apiServerKey(req any) []byte {
 		}
 	}
 	isK3s := bytes.HasPrefix(key, []byte("/bootstrap")) // it reads this before it starts kube-apiserver
-	if isK3s || slices.ContainsFunc(apiServerKeys, func(part []byte) bool { return bytes.Contains(key, part) }) {
+	if isK3s || isAPIServerKey(key) {
 		return key
 	}
 	return nil
+}
+
+func isAPIServerKey(key []byte) bool {
+	return slices.ContainsFunc(apiServerKeys, func(part []byte) bool { return bytes.Contains(key, part) })
 }
 
 // LocksOutAPIServer reports whether authentication has recently refused a kube-apiserver.

@@ -192,8 +192,12 @@ type Config struct {
 
 	Auth AuthConfig
 
-	// OtherAPIServers returns Server.APIServers of the other servers of the data. It may be nil.
-	OtherAPIServers func(context.Context) []APIServer
+	// OtherAPIServers returns Server.APIServers of the other servers of the data. If some may be missing,
+	// doubt says why, and what to do. It may be nil.
+	OtherAPIServers func(context.Context) (seen []APIServer, doubt string)
+
+	// WhyNotReady returns the cause for the health checks after SetReady(false), or nil for a start or stop. It may be nil.
+	WhyNotReady func() error
 }
 
 func (c *Config) setDefaults() error {
@@ -223,6 +227,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.ClientClusterID == nil {
 		c.ClientClusterID = func() uint64 { return c.ClusterID }
+	}
+	if c.WhyNotReady == nil {
+		c.WhyNotReady = func() error { return nil }
 	}
 	if c.Term == nil {
 		c.Term = func() uint64 { return 1 }
@@ -295,6 +302,7 @@ func New(cfg Config) (*Server, error) {
 	if s.authn, err = s.newAuthenticator(); err != nil {
 		return nil, fmt.Errorf("server: %w", err)
 	}
+	s.expectAPIServers()
 	s.node = forward.New(forward.Config{
 		Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, NodeID: cfg.MemberID, Fence: s.fenceAnswered,
 		Caller: encodeCaller, WithCaller: withCaller,

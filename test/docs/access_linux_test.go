@@ -91,7 +91,7 @@ func TestAuthPage(t *testing.T) {
 	s.Until("kubectl get --raw /readyz/etcd")
 	refused(enable.Text, `no user is named "kube-apiserver"`)
 	s.Do(docspage.Block{Text: addUsers.With("root kube-apiserver;", "kube-apiserver;").Text})
-	s.Do(enable)
+	s.Await(enable) // the server may have just started
 	s.Await(next())
 	s.Refuses(etcdctlOnSocket+"get a", "user name is empty")
 

@@ -1,9 +1,9 @@
 // Package startup tells keelson status why a server on the same machine does not answer.
 //
 // A server keeps a note for each of its client addresses, and locks it while it runs. The note says
-// what the start waits for, or why the process has exited. Notes are in shared memory, because a full
-// or missing disk is a common reason, and so that none survives a reboot. A server that cannot
-// write its notes runs without them.
+// what the start waits for, which socket is lost, or why the process has exited. Notes are in shared
+// memory, because a full or missing disk is a common reason, and so that none survives a reboot.
+// A server that cannot write its notes runs without them.
 //
 // A Run tells a server whether its own earlier runs were a crash loop.
 package startup
@@ -33,16 +33,18 @@ type State struct {
 	Began   time.Time `json:"began,omitzero"`
 	Failure string    `json:"failure,omitempty"`
 	Failed  time.Time `json:"failed,omitzero"`
+
+	LostSocket string `json:"lost_socket,omitempty"` // one that the running server cannot create again, and why
 }
 
-// current returns the part of s that still holds: a wait, a failure or nothing.
+// current returns the part of s that still holds: a wait, a lost socket, a failure or nothing.
 func (s State) current(running bool, now time.Time) State {
 	recent := s.Failure != "" && now.Sub(s.Failed).Abs() < failureTime
 	switch {
 	case recent && (s.Waiting == "" || running && now.Sub(s.Began) < retryTime):
 		return State{Failure: s.Failure, Failed: s.Failed}
 	case running:
-		return State{Waiting: s.Waiting}
+		return State{Waiting: s.Waiting, LostSocket: s.LostSocket}
 	}
 	return State{}
 }
@@ -100,6 +102,22 @@ func Track(ctx context.Context, h system.Host) (_ context.Context, reason func()
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		return n.state.Waiting
+	}
+}
+
+// SocketRecorder returns a function that sets State.LostSocket in the note of ctx, if it has one.
+func SocketRecorder(ctx context.Context) func(lost string) {
+	n, ok := ctx.Value(noteKey{}).(*Note)
+	if !ok {
+		return func(string) {}
+	}
+	return func(lost string) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.state.LostSocket != lost {
+			n.state.LostSocket = lost
+			n.write()
+		}
 	}
 }
 

@@ -39,6 +39,22 @@ func TestStatusOfRefusedStart(t *testing.T) {
 	clitest.Settles(t, clitest.ExitFailed, status, "cannot be reached", "~exited", "~has not started")
 }
 
+// TestStatusOfLostSocket follows the advice of the status.
+func TestStatusOfLostSocket(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	dir := testaid.ShortDir(t)
+	status := "status --endpoints=unix://" + dir + "/s"
+	server := clitest.StartProcess(t, dir, nil, "--data-dir=d", "--listen-client-urls=unix://"+dir+"/s")
+	server.Says(clitest.Ready)
+	testaid.Must(t, os.WriteFile(dir+"/obstacle", nil, 0o600))
+	testaid.Must(t, os.Rename(dir+"/obstacle", dir+"/s"))
+	server.Says("cannot be created again")
+	clitest.Prints(t, clitest.ExitFailed, status+" -o json", "its server runs", "not a socket", "restart keelson")
+	testaid.Must(t, os.Remove(dir+"/s"))
+	clitest.Settles(t, clitest.ExitOK, status)
+}
+
 func startOnBucket(t *testing.T, dir string, storage *s3test.Storage, args ...string) *clitest.Process {
 	env := []string{"AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=secret", "AWS_REGION=us-east-1"}
 	return clitest.StartProcess(t, dir, env, append(args, "--data-dir=d", "--listen-client-urls=unix://"+dir+"/s",

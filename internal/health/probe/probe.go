@@ -37,6 +37,7 @@ var (
 	errWaiting  = errors.New("is waiting to join a cluster")
 	errStarting = errors.New("has not started yet")
 	errExited   = errors.New("cannot be reached: its server exited")
+	errNoSocket = errors.New("cannot be reached: its server runs, but has lost the file of a unix socket")
 )
 
 // Prober asks the endpoints of Config. It is for one goroutine at a time.
@@ -92,6 +93,8 @@ func withNote(h system.Host, endpoint string, err error) error {
 	switch note := startup.Read(h, endpoint); {
 	case note.Waiting != "":
 		return fmt.Errorf("%s %w: %s", endpoint, errStarting, note.Waiting)
+	case note.LostSocket != "":
+		return fmt.Errorf("%s %w: %s", endpoint, errNoSocket, note.LostSocket)
 	case note.Failure != "":
 		return fmt.Errorf("%s %w %s ago: %s", endpoint, errExited, units.Span(time.Since(note.Failed)), note.Failure)
 	}
@@ -116,6 +119,10 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 		case errors.Is(a.err, rpctypes.ErrPermissionDenied):
 			r.Problems = append(r.Problems, health.CodeLogin.Unchecked(a.endpoint+": permission denied.",
 				"Run this command as a user with the role root."))
+		case errors.Is(a.err, rpctypes.ErrUserEmpty) && p.Config.Cert != "":
+			r.Problems = append(r.Problems, health.CodeLogin.Unchecked(a.err.Error()+".",
+				"The server takes no user from your certificate. Set --client-cert-auth on that server, and restart it. "+
+					"If it has that setting, use its TLS endpoint, and a certificate with a common name."))
 		case errors.Is(a.err, ErrLogin):
 			r.Problems = append(r.Problems, health.CodeLogin.Unchecked(a.err.Error()+".",
 				"Set --user and ETCDCTL_PASSWORD, or --cert and --key."))
@@ -129,6 +136,8 @@ func (p *Prober) merge(answers []answer) (r *health.Report, err error) {
 		case errors.Is(a.err, errExited):
 			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
 				"Fix that cause, and start the server unless it restarts by itself."))
+		case errors.Is(a.err, errNoSocket):
+			r.Problems = append(r.Problems, health.CodeSocket.Problem(a.err.Error(), health.SocketAdvice))
 		case errors.Is(a.err, ErrTimeout):
 			r.Problems = append(r.Problems, health.CodeEndpoint.Problem(a.err.Error(),
 				"Allow more time: run keelson status with a longer --timeout, such as 20s. "+

@@ -102,7 +102,10 @@ func (c Config) login(ctx context.Context, leaderless bool) (*clientv3.Client, e
 	if status.Code(err) == codes.Unimplemented { // kine
 		_, err = client.Get(ctx, firstKey)
 	}
-	if errors.Is(err, rpctypes.ErrUserEmpty) { // etcd's client does not log in without a password
+	if errors.Is(err, rpctypes.ErrUserEmpty) && c.Cert != "" && c.User == "" {
+		err = fmt.Errorf("the server requires a login (%w), and takes no user from your certificate: "+
+			"set --client-cert-auth on that server and use its TLS endpoint, or log in with a password", err)
+	} else if errors.Is(err, rpctypes.ErrUserEmpty) { // etcd's client does not log in without a password
 		err = fmt.Errorf("the server requires a login (%w): set both --user and ETCDCTL_PASSWORD (for a second server, --to-user and KEELSON_TO_PASSWORD), or use a client certificate", err)
 	}
 	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
