@@ -120,7 +120,7 @@ func (r *Report) hideLocations() {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
 		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys = "", nil
 		r.Nodes[i].LockedOut, r.Nodes[i].APIServers, r.Nodes[i].LockoutRisk = false, nil, ""
-		r.Nodes[i].Settings = nil
+		r.Nodes[i].Settings, r.Nodes[i].JustStarted = nil, false
 		if n.LostSocket != "" {
 			r.Nodes[i].LostSocket = "its log has the details"
 		}
