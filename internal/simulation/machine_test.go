@@ -92,7 +92,8 @@ func (w *world) newMachine(r role) *machine {
 	m.write("sys/class/net/eth0/addr_assign_type", "0")
 	m.write("etc/systemd/system/keelson.service", "[Service]\nExecStart=/usr/bin/keelson "+m.serviceArgs())
 	m.write("etc/keelson/token", w.token)
-	m.write("etc/keelson/keelson.yaml", strings.NewReplacer(" /var/", " "+m.root+"/var/", "unix:///", "unix://"+m.root+"/").Replace(w.packaged))
+	rooted := strings.NewReplacer(" /var/", " "+m.root+"/var/", "unix:///", "unix://"+m.root+"/")
+	m.write("etc/keelson/keelson.yaml", rooted.Replace(w.packaged))
 	m.set("unix-socket-group", "") // the user and the group keelson do not exist
 	m.set("heartbeat-url", "http://"+monitorAddress+"/beat")
 	return m

@@ -274,7 +274,8 @@ func (w *world) follow(f finding) bool {
 	case health.CodeDown:
 		return w.followDown(f)
 	case health.CodeTooFew:
-		if slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return !m.enabled }) || !f.says(fmt.Sprintf("has %d member", w.site.nodes)) {
+		awaitsNode := slices.ContainsFunc(w.with(wanted), func(m *machine) bool { return !m.enabled })
+		if awaitsNode || !f.says(fmt.Sprintf("has %d member", w.site.nodes)) {
 			return false
 		}
 		w.resize()

@@ -37,7 +37,8 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 	}
 	stored := n.readStored(&view)
 	stored.Recovery = memberfile.LoadRecovery(v.Dir)
-	seen := sight(ctx, n, append(addresses(slices.Concat(own, peerURLs, memberfile.Load(v.Dir).PeerURLs)), memberAddresses(view.Known)...), profile{})
+	named := addresses(slices.Concat(own, peerURLs, memberfile.Load(v.Dir).PeerURLs))
+	seen := sight(ctx, n, append(named, memberAddresses(view.Known)...), profile{})
 	seen.describe(&view, stored, own)
 	seen.describeSides(&view, stored, own)
 	for _, d := range seen {

@@ -98,6 +98,12 @@ func (s *Server) build() error {
 	s.api = api
 	s.grpc = grpc.NewServer(append(api.GRPCOptions(), listen.GRPCOptions()...)...)
 	api.Register(s.grpc)
+	return s.buildHTTP()
+}
+
+// buildHTTP makes the servers beside gRPC, and the muxes that tell their clients apart.
+func (s *Server) buildHTTP() error {
+	set, api := s.set, s.api
 	client := set.withPprof(api.Handler())
 	if !set.NoGRPCGateway {
 		s.gateway = gateway.New(gateway.Config{

@@ -40,8 +40,9 @@ func TestSurvey(t *testing.T) {
 	site := func(dir, host, parent string, every int, hoursAgo ...int) lineage.Record {
 		seq++
 		r := lineage.Record{
-			Seq: seq, Series: fmt.Sprintf("%016x", seq), Parent: parent, Began: lineage.Restored, Writer: lineage.Here(system.Host{}, host, "", "/data"),
-			Since: now.Add(-hours(hoursAgo[0])), Every: hours(every),
+			Seq: seq, Series: fmt.Sprintf("%016x", seq), Parent: parent, Began: lineage.Restored,
+			Writer: lineage.Here(system.Host{}, host, "", "/data"),
+			Since:  now.Add(-hours(hoursAgo[0])), Every: hours(every),
 		}
 		for i, ago := range hoursAgo {
 			write(dir + "/" + inventory.Snapshot{ID: r.Series, Revision: int64(i + 2), Time: now.Add(-hours(ago))}.String())

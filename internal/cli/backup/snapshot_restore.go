@@ -97,7 +97,8 @@ var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "ini
 // parse completes the job and the query from the flags.
 func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
-	r.To, r.Bump, r.Config = to.Data, int64(r.bumpRevision), datastore.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
+	r.To, r.Bump = to.Data, int64(r.bumpRevision)
+	r.Config = datastore.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
 	switch {
 	case r.markCompacted != (r.bumpRevision > 0):
 		return config.Usagef("--bump-revision and --mark-compacted belong together: use both or neither")

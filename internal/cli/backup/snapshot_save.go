@@ -117,12 +117,15 @@ func (s *saveCommand) fromData(ctx context.Context, cmd *cobra.Command, from cli
 	if err != nil {
 		return copying.Interrupted(ctx, err, file)
 	}
-	cli.Printf(cmd, "saved %s: %s from %s: revision %d, compacted %d, %s", file, printable.Bytes(size), from, count.State.Revision, count.State.Compacted, count)
+	cli.Printf(cmd, "saved %s: %s from %s: revision %d, compacted %d, %s",
+		file, printable.Bytes(size), from, count.State.Revision, count.State.Compacted, count)
 	return nil
 }
 
 // writeData is fromData without the report.
-func writeData(ctx context.Context, cmd *cobra.Command, from cli.Location, file string, force bool, log *logrus.Entry) (count *copying.Tally, size int64, err error) {
+func writeData(
+	ctx context.Context, cmd *cobra.Command, from cli.Location, file string, force bool, log *logrus.Entry,
+) (count *copying.Tally, size int64, err error) {
 	size, err = savefile.Write(file, force, func(part *os.File) (err error) {
 		wait := from.StartWait(ctx)
 		src, err := from.Data.Source(ctx, snapshot.Aside{}, log)

@@ -25,7 +25,9 @@ func Copy(ctx context.Context, cmd *cobra.Command, src snapshot.Source, sink sna
 }
 
 // WriteSnapshot copies src to file in the format of the given etcd version, and closes src.
-func WriteSnapshot(ctx context.Context, cmd *cobra.Command, src snapshot.Source, file *os.File, version, verb string) (_ *Tally, err error) {
+func WriteSnapshot(
+	ctx context.Context, cmd *cobra.Command, src snapshot.Source, file *os.File, version, verb string,
+) (_ *Tally, err error) {
 	defer func() { err = errors.Join(err, src.Close()) }()
 	if err := (cli.Location{Kind: cli.KindFile, Address: file.Name()}).CheckSpace(src.State()); err != nil {
 		return nil, err

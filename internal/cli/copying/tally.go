@@ -106,5 +106,6 @@ func AccountsOf(state snapshot.State) string {
 // String describes the counts and how long it took.
 func (t *Tally) String() string {
 	return fmt.Sprintf("%d keys, %d versions in %d revisions, %d leases%s, %s; %s",
-		t.Keys, t.Versions, t.revisions, len(t.State.Leases), AccountsOf(t.State), printable.Bytes(t.bytes), time.Since(t.Began).Round(10*time.Millisecond))
+		t.Keys, t.Versions, t.revisions, len(t.State.Leases), AccountsOf(t.State), printable.Bytes(t.bytes),
+		time.Since(t.Began).Round(10*time.Millisecond))
 }

@@ -35,7 +35,8 @@ func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
 func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, sink snapshot.Sink) error {
 	count, err := copying.Copy(ctx, cmd, src, sink, "reading")
 	if err == nil {
-		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s", from, count.State.Revision, count.State.Compacted, count)
+		cli.Printf(cmd, "nothing was written; %s contains revision %d, compacted %d, %s",
+			from, count.State.Revision, count.State.Compacted, count)
 		if sink != nil {
 			copying.WarnOfQuota(cmd, count, 0)
 		}
@@ -44,7 +45,8 @@ func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snap
 }
 
 func printCopied(cmd *cobra.Command, from cli.Location, count *copying.Tally) {
-	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s", from, count.State.Revision, count.State.Compacted, count)
+	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s",
+		from, count.State.Revision, count.State.Compacted, count)
 }
 
 // copyFlags say where data comes from and where it goes.

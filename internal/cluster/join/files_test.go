@@ -88,7 +88,8 @@ func TestFilesAndInheritedSettings(t *testing.T) {
 		for _, found := range listedFile.FindAllStringSubmatch(fmt.Sprint(err), -1) {
 			missing = append(missing, strings.TrimPrefix(found[1], p.Root))
 		}
-		if slices.Sort(missing); strings.Join(missing, " ") != tt.missing || errors.Is(err, ErrNoFile) != (tt.missing != "") {
+		slices.Sort(missing)
+		if strings.Join(missing, " ") != tt.missing || errors.Is(err, ErrNoFile) != (tt.missing != "") {
 			t.Errorf("%s: %v", name, err)
 		}
 		takes := map[string]string{}
