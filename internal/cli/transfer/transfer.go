@@ -45,8 +45,7 @@ func dryRun(ctx context.Context, cmd *cobra.Command, from cli.Location, src snap
 }
 
 func printCopied(cmd *cobra.Command, from cli.Location, count *copying.Tally) {
-	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s",
-		from, count.State.Revision, count.State.Compacted, count)
+	cli.Printf(cmd, "copied everything from %s: revision %d, compacted %d, %s", from, count.State.Revision, count.State.Compacted, count)
 }
 
 // copyFlags say where data comes from and where it goes.

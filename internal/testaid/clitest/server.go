@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -123,7 +124,16 @@ func (w *Server) Restart(t *testing.T, args ...string) {
 	if w.Process != nil {
 		w.Stop(syscall.SIGTERM)
 	}
-	w.Process = StartProcess(t, w.Dir, nil, append([]string{"--data-dir=data", "--bcrypt-cost=4", "--listen-client-urls=" + w.Endpoint}, args...)...)
+	var env []string
+	flags := []string{"--data-dir=data", "--bcrypt-cost=4", "--listen-client-urls=" + w.Endpoint}
+	for _, arg := range args {
+		if url, ok := strings.CutPrefix(arg, "--datastore="); ok { // the status would warn of a password in a flag
+			env = append(env, "KEELSON_DATASTORE="+url)
+		} else {
+			flags = append(flags, arg)
+		}
+	}
+	w.Process = StartProcess(t, w.Dir, env, flags...)
 	w.Says(Ready)
 }
 
