@@ -188,7 +188,8 @@ func (s *settings) judgeValues() (warnings []string) {
 	warnIf(s.HistoryRetention == 0 && (s.HistoryEvents || s.HistoryMaxBytes != DefaultHistoryBytes),
 		"--history-events and --history-max-bytes have no effect without --history-retention: set it to a time such as 24h, or remove them")
 	warnIf(s.HistoryRetention > 0 && s.HistoryRetention <= 12*time.Minute && s.HistoryRetention%time.Minute == 0,
-		"--history-retention keeps the history for only %s, because m means minutes: for months, write days, such as 180d", s.HistoryRetention)
+		"--history-retention keeps the history for only %s, because m means minutes: for months, write days, such as 180d",
+		s.HistoryRetention)
 	warnIf(s.pinger != nil && !s.pinger.Valid(),
 		"--heartbeat-url is not a valid http:// or https:// URL, so no heartbeat is sent: correct it")
 	warnIf(len(s.unknownTokenOptions) > 0, "--auth-token has unknown options, which are ignored: remove %s",
