@@ -18,7 +18,7 @@ import (
 type lineageFacts struct {
 	copied    bool      // a drill, a clone or another site has used the backup locations
 	relocated bool      // the machines have had other identities
-	detached  time.Time // from its past, by a reset, etcd's runbook or another lineage's backup; earlier snapshots may stay
+	detached  time.Time // from its past, by a reset or by etcd's runbook; earlier snapshots never expire
 }
 
 // isTidy reports whether only the wanted machines run, and each has the site's backup settings in its own file.

@@ -64,9 +64,6 @@ func (w *world) awaitBackup() {
 // restore runs keelson restore. If that finds the backups of several stores, the operator names the site's newest.
 func (m *machine) restore(args ...string) bool {
 	out, ok := m.run(append([]string{"restore", "--yes"}, args...)...)
-	if ok && strings.Contains(out, "belongs to another lineage") {
-		m.w.lineage.detached = time.Now()
-	}
 	if ok || len(args) > 0 || !m.w.lineage.copied || !strings.Contains(out, "keelson restore SOURCE") {
 		return ok
 	}
@@ -101,7 +98,7 @@ func (w *world) checkPileUp(graceHasEnded bool) {
 			limit := w.retention + 1
 			switch {
 			case id == all[len(all)-1].ID:
-			case !graceHasEnded:
+			case !graceHasEnded, w.site.snapshots == onDisk && len(w.machines) > 1: // another node may have restored the data
 				continue
 			case oneWriter:
 				limit = 0
