@@ -219,10 +219,10 @@ func (f *fileParser) set(key *yaml.Node, name string, value *yaml.Node) {
 }
 
 // fileNumber returns the whole number that a node has without quotes. As for etcd, 1000.0 is one.
-// One that may be octal is left to its flag, which refuses it.
+// One that may be octal is left to its flag, which warns of it.
 func fileNumber(value *yaml.Node) (n int64, ok bool) {
 	isNumber := value.Tag == "!!int" || value.Tag == "!!float"
-	if !isNumber || checkOctal(value.Value) != nil {
+	if !isNumber || doubtOfOctal(value.Value) != "" {
 		return 0, false
 	}
 	return units.ParseInt(strings.TrimSuffix(value.Value, ".0"))

@@ -22,7 +22,7 @@ func (c *Config) defineFlags() {
 	c.diagnosticFlags(c.group("Logging and diagnostics"))
 	for _, g := range c.groups {
 		allowSpellings(g.Flags)
-		refuseOctal(g.Flags)
+		noticeOctal(g.Flags)
 	}
 }
 

@@ -85,6 +85,9 @@ func (c *Config) checkLeftovers(fs *pflag.FlagSet, environ []string) (err error)
 		return usageLines(strings.Split(err.Error(), "\n"))
 	}
 	fs.VisitAll(func(f *pflag.Flag) {
+		if number, ok := f.Value.(*numberValue); ok && number.doubt != "" {
+			c.warnf("%s %s", c.label(f.Name), number.doubt)
+		}
 		if c.isEmpty(f) && c.isOwn(f) && mattersIfEmpty(f.Name, fs) {
 			effect := cmp.Or(emptyEffects[f.Name], "its default applies")
 			c.warnf("%s is empty, so %s: give it a value, or remove it", c.label(f.Name), effect)

@@ -27,32 +27,34 @@ func allowSpellings(flags *pflag.FlagSet) {
 	})
 }
 
-// refuseOctal makes the numbers in flags refuse a leading zero that would matter to etcd.
-func refuseOctal(flags *pflag.FlagSet) {
+// noticeOctal makes the numbers in flags remember a leading zero that would matter to etcd.
+func noticeOctal(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if kind := f.Value.Type(); strings.Contains(kind, "int") || kind == "ms" {
-			f.Value = numberValue{f.Value}
+			f.Value = &numberValue{Value: f.Value}
 		}
 	})
 }
 
-// numberValue accepts only what checkOctal does.
-type numberValue struct{ pflag.Value }
+// numberValue remembers the doubtOfOctal of its last text.
+type numberValue struct {
+	pflag.Value
+	doubt string
+}
 
-func (v numberValue) Set(text string) error {
-	if err := checkOctal(text); err != nil {
-		return err
-	}
+func (v *numberValue) Set(text string) error {
+	v.doubt = doubtOfOctal(text)
 	return v.Value.Set(text)
 }
 
-// checkOctal refuses a number that is octal for etcd, and has another value in decimal, as earlier releases read it.
-func checkOctal(text string) error {
+// doubtOfOctal explains a number that is octal for etcd, and has another value in decimal. For any other, it returns "".
+// Such a number stays decimal, because released settings depend on that.
+func doubtOfOctal(text string) string {
 	octal, err := strconv.ParseInt(strings.TrimSpace(text), 0, 64)
 	if decimal, _ := units.ParseInt(text); err == nil && decimal != octal {
-		return fmt.Errorf("a leading zero may mean octal: write %d, or %d if octal is meant", decimal, octal)
+		return fmt.Sprintf("has a leading zero, and counts as %d: write %[1]d, or %d if octal is meant", decimal, octal)
 	}
-	return nil
+	return ""
 }
 
 // boolValue accepts what parseBool does.

@@ -110,8 +110,6 @@ func TestSpellings(t *testing.T) {
 		{"feature-gates", "PriorityRequest=yes", "PriorityRequest=true"},
 		{"snapshot-count", "1e+06", "1000000"}, {"max-wals", "1e+06", "1000000"}, {"election-timeout", "5e+03", "5000"},
 		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "1.5e+00", "not a whole number"},
-		{"max-txn-ops", "010", "write 10, or 8 if"}, {"quota-backend-bytes", "010000000000", "write 10000000000, or 1073741824 if"},
-		{"heartbeat-interval", "0100", "write 100, or 64 if"}, {"auth-token-ttl", "0300", "write 300, or 192 if"},
 		{"max-txn-ops", "007", "7"}, {"max-txn-ops", "090", "90"}, {"max-txn-ops", "0o10", "8"}, {"max-wals", "010", "10"},
 		{"quota-backend-bytes", "010GiB", "10737418240"}, {"corrupt-check-time", "010000000", "with a unit"},
 		{"unix-socket-mode", "0660", "0660"}, {"unix-socket-mode", "660", "0660"}, {"unix-socket-mode", "0o640", "0640"},
@@ -131,6 +129,28 @@ func TestSpellings(t *testing.T) {
 			}
 			if got.err != nil && !strings.Contains(got.err.Error(), tt.want) || got.err == nil && got.value != tt.want {
 				t.Errorf("%s %s from %s: %q, %v; want %s", tt.name, tt.text, from.name, got.value, got.err, tt.want)
+			}
+		}
+	}
+}
+
+// TestLeadingZero: want is the decimal value, and octal is what etcd reads, if that differs.
+func TestLeadingZero(t *testing.T) {
+	for _, tt := range []struct{ name, text, want, octal string }{
+		{"max-txn-ops", "010", "10", "8"}, {"quota-backend-bytes", "010000000000", "10000000000", "1073741824"},
+		{"heartbeat-interval", "0100", "100", "64"}, {"auth-token-ttl", "0300", "300", "192"},
+		{"max-txn-ops", "007", "7", ""}, {"max-txn-ops", "090", "90", ""},
+	} {
+		for _, from := range sources(t) {
+			got, ok := from.load(profile{}, tt.name, tt.text, (*Config).Read)
+			if !ok {
+				continue
+			}
+			testaid.Must(t, got.err)
+			warnings := strings.Join(got.config.Warnings, "\n")
+			warns := strings.Contains(warnings, "write "+tt.want+", or "+tt.octal)
+			if got.value != tt.want || warns != (tt.octal != "") {
+				t.Errorf("%s %s from %s: %q, with the warnings %q", tt.name, tt.text, from.name, got.value, warnings)
 			}
 		}
 	}
