@@ -184,10 +184,13 @@ func (c *patientConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// Secure reports whether the connection is encrypted.
+func (s *S3) Secure() bool { return s.secure }
+
 // Exposed reports whether requests cross the network without TLS.
 func (s *S3) Exposed() bool {
 	host := (&url.URL{Host: s.host}).Hostname()
-	return !s.secure && host != "localhost" && !net.ParseIP(host).IsLoopback()
+	return !s.Secure() && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
 // OnServer passes the Server header of each response of s to fn. Call it before the first request.
