@@ -303,6 +303,8 @@ func (w *world) follow(f finding) bool {
 		return w.followSetting(f)
 	case health.CodeWitnessRecord:
 		w.moveWitness()
+	case health.CodePurge:
+		return w.deleteCopies(f.Text)
 	case health.CodePurgeRevived:
 		return w.followRevived(f)
 	case health.CodeBackup, health.CodeProtection:

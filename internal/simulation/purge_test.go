@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -67,8 +68,23 @@ func (a *actor) rotate(s leakedSecret) {
 }
 
 func (a *actor) purge(s leakedSecret) {
-	oneOf(a.random, a.with(wanted)...).mustRun("purge", "secret/"+s.name, "-n", "shop", "--yes")
+	out, ok := oneOf(a.random, a.with(wanted)...).run("purge", "secret/"+s.name, "-n", "shop", "--yes")
+	if !ok && !a.deleteCopies(out) {
+		a.fail(ruleAdvice, "keelson purge fails: %s", out)
+	}
 	a.purged = append(a.purged, s)
+}
+
+var unpurgedCopy = regexp.MustCompile(`On \S+, (\S+/before-\S+) may still have purged values`)
+
+// deleteCopies follows the advice in text about copies that a purge cannot rewrite, and reports whether there was any.
+func (w *world) deleteCopies(text string) bool {
+	matches := unpurgedCopy.FindAllStringSubmatch(text, -1)
+	for _, match := range matches {
+		w.note("%s is deleted", match[1])
+		check(os.RemoveAll(match[1]))
+	}
+	return len(matches) > 0
 }
 
 // purgedSecret has reached the backup, so that a later restore may bring it back.
