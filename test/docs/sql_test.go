@@ -69,6 +69,7 @@ func TestSQLPage(t *testing.T) {
 	testaid.Must(t, server.Stop())
 
 	my := harness.StartMySQL(t)
+	m.Run("rm -r /var/lib/keelson") // this is another server, not the one from PostgreSQL
 	server = serve(my.URL("keelson"))
 	shows(my.Query("USE keelson; " + page.Take(t, sqlMySQL, "SELECT")))
 	// The copy's transaction is still open while the client's "system" writes.
