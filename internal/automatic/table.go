@@ -208,7 +208,7 @@ var unnoticed = []Row{
 	{Job: jobs.PeerLinks, Trigger: "a message; 1 s", Changes: "connections to other nodes"},
 	{Job: jobs.LeaderWatch, Trigger: "a change of leader", Changes: "ends streams that need a leader"},
 	{Job: jobs.Readiness, Trigger: "the start", Changes: "this member's name and client URLs"},
-	{Job: jobs.LeaseDeadlines, Trigger: "a renewal; 2 s", Changes: "the deadlines that other servers know"},
+	{Job: jobs.LeaseDeadlines, Trigger: "a renewal; 2 s; 30 s", Changes: "checkpoints of leases; the TTLs that other instances show"},
 	{Job: jobs.Follow, Trigger: "another instance's write"},
 	{Job: jobs.Poll, Trigger: "5 ms to 4 s"},
 	{Job: jobs.Progress, Trigger: "2 s", Changes: "this instance's read position"},

@@ -71,7 +71,7 @@ var twins = map[jobs.Job]string{
 	jobs.Backfill:         "pkg/archive TestBackfillKeepsPurges",                        // the missing versions were purged
 	jobs.Purge:            "internal/cli/inspect TestMirroredPurge",                     // the record is another cluster's
 	jobs.LeaseExpiry:      "pkg/lease TestOnlyTheClockExpires",                          // the wall clock jumps
-	jobs.LeaseClaim:       "internal/lessor/deadlines TestSharedGrace",                  // the database was away
+	jobs.LeaseClaim:       "pkg/lease TestTakeover",                                     // the database was away
 	jobs.DiskSpace:        "pkg/space TestAlarm",                                        // the space comes back
 	jobs.QuotaAlarm:       "internal/cli/status TestStatusOfQuotaAndAlarms",             // somebody else has raised the alarm
 	jobs.CorruptCheck:     "pkg/cluster TestClusterUncompared",                          // a node does not answer

@@ -82,7 +82,7 @@ func (c *comparer) compare(ctx context.Context) error {
 	limit := patience(time.Since(start))
 	if errors.Is(err, errDamaged) {
 		alarmErr := c.alarm(ctx, st, n.id.Node, err)
-		_, err := n.handOver(ctx, jobs.DamagedLeader, n.log, "this node's data is damaged: it has handed the leadership over")
+		err := n.handOver(ctx, jobs.DamagedLeader, n.log, "this node's data is damaged: it has handed the leadership over")
 		return errors.Join(alarmErr, err)
 	}
 	if err != nil {

@@ -91,7 +91,7 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	ctx, cancel := context.WithTimeout(ctx, n.set.ElectionTimeout)
 	defer cancel()
 	const evidence = "this node's disk is full: it has transferred leadership to a node with free space, and writes continue"
-	if _, err := n.handOver(ctx, jobs.FullLeader, n.log.WithField("nodes", names), evidence); err != nil {
+	if err := n.handOver(ctx, jobs.FullLeader, n.log.WithField("nodes", names), evidence); err != nil {
 		n.log.WithError(err).Warn("this node's disk is full, and handing the leadership to a node with free space failed; trying again")
 	}
 }

@@ -57,23 +57,21 @@ func (n *Node) answers() (<-chan struct{}, bool) {
 func (n *Node) HandOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), n.set.ElectionTimeout)
 	defer cancel()
-	moved, err := n.handOver(ctx, jobs.StoppingLeader, n.log, "this node is stopping: it has handed the leadership over")
+	err := n.handOver(ctx, jobs.StoppingLeader, n.log, "this node is stopping: it has handed the leadership over")
 	if err != nil {
 		n.log.WithError(err).Warn("handing over the leadership failed: the other nodes elect a leader after the election timeout")
-	} else if moved {
-		n.deadlines.AwaitSuccessor(ctx)
 	}
 }
 
 // handOver gives the leadership to another voter, if this node has it and the action is allowed.
-func (n *Node) handOver(ctx context.Context, action jobs.Job, logger *logrus.Entry, evidence string) (moved bool, _ error) {
+func (n *Node) handOver(ctx context.Context, action jobs.Job, logger *logrus.Entry, evidence string) error {
 	log := n.newest()
 	if !log.Status().Leads || !n.cfg.Actions.Allowed(action) {
-		return false, nil
+		return nil
 	}
 	if err := log.HandOver(ctx); err != nil || log.Status().Leads { // the only voter keeps it
-		return false, err
+		return err
 	}
 	n.cfg.Actions.Took(action, logger, evidence)
-	return true, nil
+	return nil
 }

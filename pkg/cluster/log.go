@@ -38,9 +38,6 @@ func (*nodeLog) Reopens(cause error) bool {
 func (l *nodeLog) Lead(ctx context.Context, run func(context.Context) error) error {
 	for {
 		status, changed := l.Leadership()
-		if status.Leads {
-			l.node.deadlines.Elected(status.Term)
-		}
 		if status.Leads && l.caughtUp(ctx) {
 			l.node.lessorTerm.Store(status.Term)
 			if err := l.whileLeading(ctx, status.Term, run); err != nil {

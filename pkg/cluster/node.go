@@ -27,7 +27,6 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/datastore"
@@ -83,7 +82,6 @@ type Node struct {
 	notes     dutyNotes
 	turns     snapshotlock.Taker
 
-	deadlines  deadlines.Replica
 	lessorTerm atomic.Uint64 // in which the lessor runs, or ran last
 
 	diskTimes   diskTimes
@@ -186,7 +184,6 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
 	n.serveTurns(n.grpc)
-	n.serveDeadlines(n.grpc)
 	n.serveJoin(n.grpc)
 	if n.backfill != nil {
 		n.backfill.Register(n.grpc)

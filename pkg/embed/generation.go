@@ -88,7 +88,7 @@ func (g *generation) load(ctx context.Context) error {
 	}
 	g.store, g.front = s, s
 	g.hub = watch.New(s, watchOptions(b.set, b.open))
-	leases := lease.Options{Logger: b.log, Keys: s, Keeper: g.keeper()}
+	leases := lease.Options{Logger: b.log, Keys: s, Keeper: g.keeper(), Checkpoints: s}
 	if shared := sharedOf(g.data); shared != nil {
 		notes := sharedLeases{shared, s}
 		leases.Shared, g.front = notes, sharedStore{s, notes}

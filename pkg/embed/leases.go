@@ -1,36 +1,52 @@
 package embed
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-// keeper returns how the deadlines of leases pass from one lessor to the next, or nil on a single server.
+// keeper returns the lessor's role, or nil if the datastore cannot tell who had it before.
 func (g *generation) keeper() deadlines.Keeper {
 	if n, ok := g.backend.node.(hasPeers); ok {
 		return n.Deadlines()
 	}
 	if log, ok := g.data.(hasRoster); ok {
-		if db, ok := log.Roster().(deadlines.Database); ok { // driver.Roster is released, so it cannot gain these methods
-			return deadlines.Shared(reportingDatabase{db}, g.backend.log)
+		if role, ok := log.Roster().(deadlines.Keeper); ok { // driver.Roster is released, so it cannot gain these methods
+			return instanceRole{role, g.store}
 		}
 	}
-	return nil
+	role, _ := g.data.(deadlines.Keeper)
+	return role
 }
 
-// reportingDatabase prepares the errors of a renewal for clients.
-type reportingDatabase struct{ deadlines.Database }
+// instanceRole is the lessor's role on a shared database, where the store may lack the writes of other instances.
+type instanceRole struct {
+	database deadlines.Keeper
+	store    *store.Store
+}
 
-func (db reportingDatabase) Renew(ctx context.Context, id int64, ttl time.Duration) (bool, error) {
-	renewed, err := db.Database.Renew(ctx, id, ttl)
-	return renewed, unavailable(ctx, err)
+func (r instanceRole) Term(ctx context.Context) (deadlines.Term, error) {
+	if err := r.store.Fence(ctx); err != nil {
+		return deadlines.Term{}, err
+	}
+	return r.database.Term(ctx)
+}
+
+// Confirm also catches up with revokes, in the same round trip.
+func (r instanceRole) Confirm(ctx context.Context) (bool, error) {
+	var fencing errgroup.Group
+	fencing.Go(func() error { return r.store.Fence(ctx) })
+	held, err := r.database.Confirm(ctx)
+	return held, cmp.Or(fencing.Wait(), unavailable(ctx, err))
 }
 
 // sharedStore is the store of a shared database, as the server uses it.
@@ -68,7 +84,7 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 			return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
 		}
 	}
-	// The lessor may yet store the deadline of an earlier lease, which the next lessor must not take for this one's.
+	// The lessor may yet store the deadline of an earlier lease. Release 0a3d92f3 would inherit it as this one's.
 	if _, err := s.leases.Notes.RenewLease(ctx, id, time.Duration(ttl)*time.Second); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
 	}

@@ -64,7 +64,8 @@ const (
 	// it, as package store has it, or is 0.
 	KindLeaseGrant Kind = 3
 	// KindLeaseRevoke removes lease Lease. The deletes of its keys are separate records in
-	// the same batch.
+	// the same batch. If Alarm is not 0, the record is also a part of the lessor's checkpoint:
+	// see pkg/store/checkpoint.go.
 	KindLeaseRevoke Kind = 4
 	// KindCompact marks revision Revision.Main as compacted. From this position on, every
 	// reader hides what the compaction frees.

@@ -3,9 +3,9 @@
 //
 // The leases themselves are in the store's log; the store tells the lessor
 // about every grant and revoke it applies. One member runs the lessor, and has
-// the deadlines in memory. In a cluster or on a shared database it inherits them
-// from the previous lessor. A lease whose deadline is not known, as after the
-// start of a single server, gets its full TTL, so that none ever expires early.
+// the deadlines in memory. The next lessor knows only the log: a lease that was
+// not renewed keeps the time of the last checkpoint, and any other gets its full
+// TTL, so that none ever expires early.
 //
 //	store ── Granted ──▶ ┌────────┐ ◀── Renew, Remaining, List ── clients
 //	      ── Revoked ──▶ │ Lessor │
@@ -53,7 +53,7 @@ const (
 	// maxDuePerRound limits the due leases that one round queues, to a few milliseconds
 	// under the lock.
 	maxDuePerRound = 10_000
-	// promotionTimeout is how long TimeToLive waits for a new leader's lessor.
+	// promotionTimeout is how long a request waits for a lessor that is about to start.
 	promotionTimeout = 2 * time.Second
 	// defaultRetryInterval passes before a failed revoke is tried again.
 	defaultRetryInterval = time.Second
@@ -76,9 +76,10 @@ type Options struct {
 	// it is nil, each lease counts as one key.
 	Keys interface{ LeaseKeys(id int64) int }
 
-	// Keeper passes the deadlines from one lessor to the next. If it is nil, each
+	// Keeper is the lessor's role, and Checkpoints its log. If either is nil, each
 	// Run starts every lease in full.
-	Keeper deadlines.Keeper
+	Keeper      deadlines.Keeper
+	Checkpoints Checkpoints
 }
 
 // Lease is a granted lease as List shows it.
@@ -103,24 +104,30 @@ type Lessor struct {
 	perRound int
 	retry    time.Duration
 	log      *logrus.Entry
-	shared   Shared // may be nil
-	begin    func(context.Context) deadlines.Term
+
+	// These may be nil.
+	shared      Shared
+	keeper      deadlines.Keeper
+	checkpoints Checkpoints
 
 	// revoke revokes a lease in the store.
 	revoke func(ctx context.Context, id int64) error
 
 	// wake has one slot: the earliest due time may have moved.
 	wake chan struct{}
+	// unlisting has one slot: a renewal waits for a checkpoint.
+	unlisting chan struct{}
 
 	mu       sync.Mutex
 	granted  chan struct{}    // mu; closed by the next Granted
 	primary  bool             // mu; Run is running
-	term     deadlines.Term   // mu; of the present Run; nil unless primary
+	round    *round           // mu; the next one, while primary
 	promoted chan struct{}    // mu; closed while primary; nil without Options.Keeper
 	demoted  chan struct{}    // mu; closed when the present Run ends
 	leases   map[int64]*entry // mu
 	due      dueHeap          // mu; every lease that is not in expired, while primary
 	expired  backlog          // mu; to be revoked next; some may be revoked already
+	unnoted  map[int64]*entry // mu; other lessors do not know their deadlines; nil unless shared and primary
 	stats    Stats            // mu
 }
 
@@ -138,7 +145,9 @@ type entry struct {
 	due   time.Duration
 	index int // in the heap, -1 when not there
 
-	warned bool // its failed revoke has been logged
+	renewed bool // in the present Run
+	listed  bool // a checkpoint in the log, or on its way there, may have it
+	warned  bool // its failed revoke has been logged
 }
 
 // New returns a lessor without leases. revoke must revoke a lease in the
@@ -157,20 +166,21 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 		keys = opt.Keys.LeaseKeys
 	}
 	l := &Lessor{
-		clock:    opt.Clock,
-		perRound: max(1, opt.RevokeRate*int(revokeInterval/time.Millisecond)/1000),
-		retry:    opt.RetryInterval,
-		log:      opt.Logger,
-		shared:   opt.Shared,
-		expired:  backlog{keys: keys},
-		revoke:   revoke,
-		wake:     make(chan struct{}, 1),
-		granted:  make(chan struct{}),
-		leases:   make(map[int64]*entry),
+		clock:     opt.Clock,
+		perRound:  max(1, opt.RevokeRate*int(revokeInterval/time.Millisecond)/1000),
+		retry:     opt.RetryInterval,
+		log:       opt.Logger,
+		shared:    opt.Shared,
+		keeper:    opt.Keeper,
+		unlisting: make(chan struct{}, 1),
+		expired:   backlog{keys: keys},
+		revoke:    revoke,
+		wake:      make(chan struct{}, 1),
+		granted:   make(chan struct{}),
+		leases:    make(map[int64]*entry),
 	}
-	l.begin = l.beginInFull
 	if opt.Keeper != nil {
-		l.begin, l.promoted = opt.Keeper.Begin, make(chan struct{})
+		l.checkpoints, l.promoted = opt.Checkpoints, make(chan struct{})
 	}
 	return l
 }
@@ -179,8 +189,7 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 // is a full TTL away. owner is the same for all leases of a user.
 func (l *Lessor) Granted(id, ttl int64, owner uint64) { l.GrantedAt(id, ttl, owner, 0) }
 
-// GrantedAt is Granted with the seq of the grant, which tells the lease from
-// earlier ones with the same id when its deadline is inherited.
+// GrantedAt is Granted with the seq of the grant, by which checkpoints name the lease.
 func (l *Lessor) GrantedAt(id, ttl int64, owner uint64, seq int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -191,7 +200,7 @@ func (l *Lessor) GrantedAt(id, ttl int64, owner uint64, seq int64) {
 	close(l.granted)
 	l.granted = make(chan struct{})
 	if l.primary {
-		l.restart(e)
+		l.setDeadline(e, ttlOf(e))
 	}
 }
 
@@ -202,106 +211,6 @@ func (l *Lessor) Revoked(id int64) {
 	defer l.mu.Unlock()
 	if l.drop(id) {
 		l.stats.Revoked++
-	}
-}
-
-// Renew starts a lease's TTL again and returns it in seconds. A lease whose
-// deadline has passed cannot be renewed: Renew waits until it is revoked and
-// gives ErrNotFound, since another answer might come before the revoke and
-// contradict it. ErrNotPrimary: ask the member that runs the lessor.
-func (l *Lessor) Renew(ctx context.Context, id int64) (int64, error) {
-	for {
-		l.mu.Lock()
-		granted := l.granted
-		l.mu.Unlock()
-		ttl, err := l.renew(ctx, id)
-		if l.shared == nil || err != nil && !errors.Is(err, ErrNotFound) {
-			return ttl, err
-		}
-		// Another member may have granted or revoked it just now. Asked only
-		// after the renewal: a revoke that knew of none is before the answer.
-		exists, existsErr := l.shared.LeaseExists(ctx, id)
-		switch {
-		case existsErr != nil:
-			return 0, existsErr
-		case !exists:
-			if err == nil { // it came after the note was dropped
-				l.forget(ctx, id)
-			}
-			return 0, ErrNotFound
-		case err == nil:
-			return ttl, nil
-		}
-		select {
-		case <-granted:
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		}
-	}
-}
-
-// renew is Renew with what this lessor knows of grants.
-func (l *Lessor) renew(ctx context.Context, id int64) (int64, error) {
-	for {
-		l.mu.Lock()
-		e, ok := l.leases[id]
-		primary, term, demoted := l.primary, l.term, l.demoted
-		inTime := primary && ok && l.clock.Now() < e.deadline
-		switch {
-		case !primary && l.shared == nil:
-			l.mu.Unlock()
-			return 0, ErrNotPrimary
-		case !ok:
-			l.mu.Unlock()
-			return 0, ErrNotFound
-		case inTime:
-			l.restart(e)
-			l.stats.Renewed++
-		}
-		l.mu.Unlock()
-
-		var renewed bool
-		var err error
-		if inTime {
-			renewed, err = term.Await(ctx, id)
-		} else if !primary {
-			renewed, err = l.shared.RenewLease(ctx, id, ttlOf(e))
-			demoted = nil
-		}
-		if err != nil {
-			return 0, err
-		}
-		if renewed {
-			return e.ttl, nil
-		}
-		if err := l.awaitRevoke(ctx, e, demoted); err != nil {
-			return 0, err
-		}
-	}
-}
-
-// awaitRevoke waits until e, which has expired, is revoked. With several lessors it returns
-// nil after a while: another one may have renewed e, or the one that should revoke it may
-// be gone.
-func (l *Lessor) awaitRevoke(ctx context.Context, e *entry, demoted <-chan struct{}) error {
-	var again <-chan time.Time
-	if l.shared != nil {
-		timer, stop := l.clock.After(l.retry)
-		defer stop()
-		again = timer
-	}
-	select {
-	case <-e.revoked:
-		return ErrNotFound
-	case <-demoted:
-		if l.shared == nil {
-			return ErrNotPrimary
-		}
-		return nil
-	case <-again:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 
@@ -318,7 +227,7 @@ func (l *Lessor) Remaining(id int64) (Lease, bool) {
 
 // TimeToLive returns a lease with the time it has left, if it exists. A lessor
 // that is not the primary one asks what the others have noted; until they
-// have, the lease shows its whole TTL.
+// have, it goes by the last checkpoint.
 func (l *Lessor) TimeToLive(ctx context.Context, id int64) (Lease, bool, error) {
 	primary := l.awaitPromotion(ctx)
 	lease, ok := l.Remaining(id)
@@ -328,12 +237,14 @@ func (l *Lessor) TimeToLive(ctx context.Context, id int64) (Lease, bool, error) 
 	left, noted, err := l.shared.LeaseLeft(ctx, id)
 	if noted { // maybe of an older lease with that id
 		lease.Remaining = min(left, lease.Remaining)
+	} else {
+		lease.Remaining -= l.recordedAge(id)
 	}
 	return lease, true, err
 }
 
-// awaitPromotion reports whether l is the primary lessor. A cluster asks only its leader, so there l waits
-// for a moment: it is about to inherit the deadlines.
+// awaitPromotion reports whether l is the primary lessor. Without other lessors, l is asked only if it is
+// about to start, so it waits for a moment.
 func (l *Lessor) awaitPromotion(ctx context.Context) bool {
 	l.mu.Lock()
 	primary, promoted := l.primary, l.promoted
@@ -381,35 +292,60 @@ func (l *Lessor) Stats() Stats {
 // is tried again. It returns nil, after the revokes in flight have returned.
 func (l *Lessor) Run(ctx context.Context) error {
 	defer jobs.Report(ctx, jobs.LeaseExpiry, nil) // the next primary takes over
-	expired, ok := l.inheritExpired(ctx)
+	term, expired, ok := l.takeOver(ctx)
 	if !ok {
 		return nil
 	}
-	term := l.begin(ctx)
 	l.promote(term, expired)
 	defer l.demote()
-	var passing sync.WaitGroup
-	defer passing.Wait()
-	passing.Go(func() { jobs.Do(jobs.LeaseDeadlines, func() { term.Run(ctx) }) })
+	var recording sync.WaitGroup
+	defer recording.Wait()
+	if l.checkpoints != nil {
+		recording.Go(func() { jobs.Do(jobs.LeaseDeadlines, func() { l.keepCheckpoints(ctx, term.Number) }) })
+	}
+	if l.shared != nil {
+		recording.Go(func() { jobs.Do(jobs.LeaseDeadlines, func() { l.noteDeadlines(ctx) }) })
+	}
 	for ctx.Err() == nil {
 		expired, wait := l.takeExpired()
+		wake := l.wake
 		if len(expired) > 0 {
 			began := l.clock.Now()
 			l.revokeAll(ctx, expired)
 			wait = min(max(revokeInterval, l.clock.Now()-began), maxRevokeInterval)
+			wake = nil // this pause is what bounds the rate
 		}
-		l.sleep(ctx, wait, len(expired) > 0)
+		l.sleep(ctx, wait, wake)
 	}
 	return nil
 }
 
-// sleep waits for d. Unless whole is set, it ends earlier if a lease may be due sooner than
-// before. It returns false when ctx has ended.
-func (l *Lessor) sleep(ctx context.Context, d time.Duration, whole bool) bool {
-	wake := l.wake
-	if whole {
-		wake = nil // this pause is what bounds the rate
+// takeOver returns the new term, and the leases that the previous lessor has marked as expired but
+// not revoked. They can no longer be renewed. ok is false if ctx has ended.
+func (l *Lessor) takeOver(ctx context.Context) (term deadlines.Term, expired []int64, ok bool) {
+	for {
+		var err error
+		if l.keeper != nil {
+			term, err = l.keeper.Term(ctx)
+		}
+		if err == nil && l.shared != nil {
+			expired, err = l.expiredBefore(ctx)
+		}
+		jobs.Report(ctx, jobs.LeaseExpiry, err)
+		if err == nil {
+			return term, expired, true
+		}
+		if ctx.Err() == nil {
+			l.log.WithError(err).Warnf("cannot learn which leases have expired; trying again in %v", l.retry)
+		}
+		if !l.sleep(ctx, l.retry, nil) {
+			return term, nil, false
+		}
 	}
+}
+
+// sleep waits for d, or until wake, which may be nil, has a signal. It returns false when ctx has ended.
+func (l *Lessor) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer, stop := l.clock.After(d)
 	defer stop()
 	select {
@@ -420,17 +356,22 @@ func (l *Lessor) sleep(ctx context.Context, d time.Duration, whole bool) bool {
 	return ctx.Err() == nil
 }
 
-// promote makes l the primary lessor; expired is what inheritExpired returned.
+// promote makes l the primary lessor; expired is what takeOver returned.
 func (l *Lessor) promote(term deadlines.Term, expired []int64) {
+	stored := l.stored()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.primary, l.term = true, term
+	l.primary, l.round = true, newRound()
 	l.demoted = make(chan struct{})
+	if l.shared != nil {
+		l.unnoted = make(map[int64]*entry)
+	}
 	if l.promoted != nil {
 		close(l.promoted)
 	}
 	for _, e := range l.leases {
-		l.setDeadline(e, term.Inherit(e.asLease()))
+		e.renewed, e.listed = false, stored.Age(e.seq) > 0
+		l.setDeadline(e, inherit(e, stored, term))
 	}
 	now := l.clock.Now()
 	for _, id := range expired {
@@ -444,7 +385,7 @@ func (l *Lessor) promote(term deadlines.Term, expired []int64) {
 func (l *Lessor) demote() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.primary, l.term = false, nil
+	l.primary, l.unnoted = false, nil
 	if l.promoted != nil {
 		l.promoted = make(chan struct{})
 	}
@@ -521,16 +462,6 @@ func (l *Lessor) recordRevoke(ctx context.Context, e *entry, err error) {
 // ttlOf returns e's TTL, or the longest there is.
 func ttlOf(e *entry) time.Duration { return time.Duration(min(e.ttl, MaxTTL)) * time.Second }
 
-func (e *entry) asLease() deadlines.Lease {
-	return deadlines.Lease{ID: e.id, Seq: e.seq, TTL: ttlOf(e)}
-}
-
-// restart gives e its full TTL. mu is held and l is primary.
-func (l *Lessor) restart(e *entry) {
-	l.term.Restart(e.asLease())
-	l.setDeadline(e, ttlOf(e))
-}
-
 // setDeadline lets e expire after left. mu is held and l is primary.
 func (l *Lessor) setDeadline(e *entry, left time.Duration) {
 	e.deadline = never
@@ -538,6 +469,9 @@ func (l *Lessor) setDeadline(e *entry, left time.Duration) {
 		e.deadline = addSaturated(l.clock.Now(), max(0, left))
 	}
 	e.due = e.deadline
+	if l.unnoted != nil {
+		l.unnoted[e.id] = e
+	}
 	if e.index >= 0 {
 		heap.Fix(&l.due, e.index) // later than before: Run need not know
 		return
@@ -558,9 +492,7 @@ func (l *Lessor) drop(id int64) bool {
 		return false
 	}
 	delete(l.leases, id)
-	if l.primary {
-		l.term.Drop(id)
-	}
+	delete(l.unnoted, id)
 	if e.index >= 0 {
 		heap.Remove(&l.due, e.index)
 	}

@@ -46,24 +46,34 @@ type Notes interface {
 	ForgetLeases(ctx context.Context, ids []int64) error
 }
 
-// inheritExpired returns the leases that the previous primary marked as expired but did not
-// get to revoke. They can no longer be renewed. ok is false if ctx has ended.
-func (l *Lessor) inheritExpired(ctx context.Context) (expired []int64, ok bool) {
-	for l.shared != nil {
-		var err error
-		if expired, err = l.expiredBefore(ctx); err == nil {
-			break
+// noteInterval is how often changed deadlines are shared with other lessors.
+const noteInterval = 2 * time.Second
+
+// noteDeadlines notes the deadlines for other lessors to show, until ctx ends. No lessor inherits them.
+func (l *Lessor) noteDeadlines(ctx context.Context) {
+	for l.sleep(ctx, noteInterval, nil) {
+		left := l.takeUnnoted()
+		if len(left) == 0 {
+			continue
 		}
-		jobs.Report(ctx, jobs.LeaseExpiry, err)
-		if ctx.Err() == nil {
-			l.log.WithError(err).Warnf("cannot learn which leases have expired; trying again in %v", l.retry)
-		}
-		if !l.sleep(ctx, l.retry, true) {
-			return nil, false
+		err := l.shared.NoteLeases(ctx, left)
+		jobs.Report(ctx, jobs.LeaseDeadlines, err)
+		if err != nil && ctx.Err() == nil {
+			l.log.WithError(err).Warnf("cannot publish the remaining TTL of %d leases to other instances", len(left))
 		}
 	}
-	jobs.Report(ctx, jobs.LeaseExpiry, nil)
-	return expired, true
+}
+
+// takeUnnoted returns the remaining time of the leases whose deadline has changed.
+func (l *Lessor) takeUnnoted() map[int64]time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	left, now := make(map[int64]time.Duration, len(l.unnoted)), l.clock.Now()
+	for id, e := range l.unnoted {
+		left[id] = max(0, e.deadline-now)
+	}
+	l.unnoted = make(map[int64]*entry)
+	return left
 }
 
 const maxLookups = 1000
@@ -121,7 +131,7 @@ func (l *Lessor) confirmExpired(ctx context.Context, expired []*entry) []*entry 
 		d, renewed := left[e.id]
 		if renewed && e.index >= 0 {
 			e.deadline = addSaturated(now, d)
-			e.due = e.deadline
+			e.due, e.renewed = e.deadline, true
 			heap.Fix(&l.due, e.index)
 		}
 		return renewed
@@ -132,10 +142,8 @@ func (l *Lessor) confirmExpired(ctx context.Context, expired []*entry) []*entry 
 func (l *Lessor) forgetRevoked(ctx context.Context, expired []*entry) {
 	var ids []int64
 	for _, e := range expired {
-		select {
-		case <-e.revoked:
+		if e.isRevoked() {
 			ids = append(ids, e.id)
-		default:
 		}
 	}
 	if len(ids) > 0 {

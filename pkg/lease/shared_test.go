@@ -323,7 +323,7 @@ func TestSharedTimeToLive(t *testing.T) {
 		if _, err := primary.Renew(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		pass(checkpointInterval)
+		pass(noteInterval)
 		if got := left(other); got != 58*time.Second {
 			t.Errorf("%v left after a renewal, want 58 s", got)
 		}

@@ -3,8 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
 	"slices"
 	"time"
 
@@ -39,70 +37,6 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	defer cancel()
 	resp, err := callWrite(bounded, s.Server, Store.LeaseRevoke, r.ID)
 	return respond(ctx, s.Server, resp, err)
-}
-
-// LeaseKeepAlive answers each request with one response, in order.
-func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	// The goroutine is not waited for: Recv returns only after gRPC has seen this handler
-	// return. That also ends the context of Renew.
-	done := make(chan error, 1)
-	go func() { done <- s.keepAlive(stream) }()
-	select {
-	case err := <-done:
-		return err
-	case <-stream.Context().Done():
-		return toStatus(stream.Context(), stream.Context().Err())
-	case <-s.stopping:
-		return rpctypes.ErrGRPCStopped
-	}
-}
-
-func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	ctx := stream.Context()
-	renew := s.renewLocal
-	if s.cfg.Cluster != nil {
-		renewals := s.node.Renewals(s.renewAsLeader)
-		defer renewals.End()
-		renew = renewals.Renew
-	}
-	for {
-		r, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		// The revision is read before the renewal. A client must not see a success at a
-		// revision at which the lease is already revoked.
-		resp := &pb.LeaseKeepAliveResponse{Header: s.currentHeader(), ID: r.ID}
-		renewing, span := traceRequest(stream.Context(), r)
-		resp.TTL, err = renew(renewing, r.ID)
-		if isOldRevision(err) { // the leader has newer users and roles
-			resp.TTL, err = s.renewAgain(ctx, r, renew)
-		}
-		span.End()
-		if errors.Is(err, lease.ErrNotFound) {
-			resp.TTL = 0
-		} else if err != nil {
-			return toStatus(ctx, err)
-		}
-		if err := stream.Send(resp); err != nil {
-			return err
-		}
-	}
-}
-
-// renewAgain catches up, identifies the caller again, and repeats a renewal.
-func (s *leaseServer) renewAgain(ctx context.Context, r *pb.LeaseKeepAliveRequest, renew func(context.Context, int64) (int64, error)) (ttl int64, err error) {
-	if err := s.fence(ctx); err != nil {
-		return 0, err
-	}
-	_, err = s.withAuth(ctx, methods[pb.Lease_LeaseKeepAlive_FullMethodName], r, func(ctx context.Context, _ any) (_ any, err error) {
-		ttl, err = renew(ctx, r.ID)
-		return nil, err
-	})
-	return ttl, err
 }
 
 // LeaseTimeToLive asks the lessor that decides. In a cluster this node must be the
@@ -159,43 +93,4 @@ func (s *leaseServer) LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.
 	slices.SortStableFunc(resp.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(place[a.ID], place[b.ID]) })
 	s.fillHeader(resp.Header)
 	return resp, nil
-}
-
-// renewLocal renews a lease at this node's lessor, which learns of a revocation a moment
-// after clients may have seen it.
-func (s *Server) renewLocal(ctx context.Context, id int64) (int64, error) {
-	g, err := s.data.Serving(ctx)
-	if err != nil {
-		return 0, err
-	}
-	ttl, err := g.Lessor.Renew(ctx, id)
-	if err == nil && s.data.Newest().Store.LeaseTimeToLive(&pb.LeaseTimeToLiveRequest{ID: id}).TTL < 0 {
-		return 0, lease.ErrNotFound
-	}
-	return ttl, err
-}
-
-// renewAsLeader renews a lease, and makes sure that this node led meanwhile. A node
-// that was paused may have been replaced, and the new leader may soon revoke the lease.
-func (s *Server) renewAsLeader(ctx context.Context, id int64) (int64, error) {
-	term := s.cfg.Term()
-	ttl, err := s.renewLocal(ctx, id)
-	if err != nil && !errors.Is(err, lease.ErrNotFound) {
-		return 0, err
-	}
-	bounded, cancel := s.withTimeout(ctx)
-	defer cancel()
-	if err := s.fenceStore(bounded); err != nil {
-		return 0, err
-	}
-	if !s.ledSince(term) {
-		return 0, lease.ErrNotPrimary
-	}
-	if err == nil {
-		return ttl, nil
-	}
-	if _, err := s.renewLocal(ctx, id); err != nil {
-		return 0, err
-	}
-	return s.renewAsLeader(ctx, id) // the lessor has learned of a grant meanwhile
 }

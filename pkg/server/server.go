@@ -259,6 +259,7 @@ type Server struct {
 	reads             readMetrics
 	largeRequests     *share.Room // of Config.LargeBytes
 	relayedLists      *share.Room // of maxRelayedLists
+	renewing          *share.Room // of maxRenewing
 	node              *forward.Node
 	authn             *authenticator
 	lockout           lockout
@@ -296,6 +297,7 @@ func New(cfg Config) (*Server, error) {
 		healthLog:     map[string]*logLimiter{"health": {}, "livez": {}, "readyz": {}},
 		largeRequests: share.NewRoom(cfg.LargeBytes),
 		relayedLists:  share.NewRoom(maxRelayedLists),
+		renewing:      share.NewRoom(maxRenewing),
 		stopping:      make(chan struct{}),
 	}
 	var err error

@@ -60,7 +60,8 @@ type queue struct {
 
 	mu       sync.Mutex
 	requests []*request
-	awaited  int // see await
+	rider    *request // joins the next batch, but starts none
+	awaited  int      // see await
 	closed   bool
 	err      error // why the committer must stop: see fail
 }
@@ -121,7 +122,18 @@ func (q *queue) take() ([]*request, error) {
 	defer q.mu.Unlock()
 	requests := q.requests
 	q.requests = nil
+	if len(requests) > 0 && q.rider != nil {
+		requests, q.rider = append(requests, q.rider), nil
+	}
 	return requests, q.err
+}
+
+// setRider lets r, which may be nil, join the next batch. It reports whether r has replaced another request.
+func (q *queue) setRider(r *request) (replaced bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	replaced, q.rider = q.rider != nil, r
+	return replaced
 }
 
 // close refuses further requests.

@@ -33,6 +33,7 @@ type state struct {
 	attached    cowtree.Tree[attachment]
 	alarms      []alarm // replaced as a whole, never changed in place
 	auth        auth.State
+	checkpoint  checkpoint
 
 	liveBytes  int64 // the cost of the current versions
 	compactSeq int64 // seq of the newest KindCompact record; 0 if none
@@ -238,7 +239,9 @@ func (st *state) apply(r *eventlog.Record) error {
 			st.leases.Delete(string(g.lease))
 			st.countLeases(g.owner, -1)
 		}
-		st.garbage.retire(r.Seq)
+		if !st.checkpoint.apply(r, &st.garbage) {
+			st.garbage.retire(r.Seq)
+		}
 	case eventlog.KindCompact:
 		if st.compactSeq != 0 {
 			st.garbage.retire(st.compactSeq)

@@ -1,30 +1,25 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
+	"sync"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
-
-// age lets enough of a lease's time pass to tell its deadline from a renewed one.
-func age() time.Time {
-	time.Sleep(10 * time.Second)
-	return time.Now()
-}
 
 // TestLeasesKeepTheirTime: no change of the leader renews a lease, or loses the old leader's last renewal.
 func TestLeasesKeepTheirTime(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	c := startCluster(t, 3)
-	abandoned, renewed := faults.NewLongLease(t, c.nodes[0].client), faults.NewLongLease(t, c.nodes[0].client)
-	aged := age()
-	for name, begin := range map[string]func(*node) (end func()){
+	abandoned := faults.NewLongLease(t, c.nodes[0].client)
+	takeovers := map[string]func(*node) (end func()){
 		"kill -9": func(x *node) func() { return kill(nil, x, nil) },
 		"SIGSTOP": func(x *node) func() {
 			faults.Signal(t, x.Server, syscall.SIGSTOP)
@@ -34,16 +29,21 @@ func TestLeasesKeepTheirTime(t *testing.T) {
 			c.block(c.unless(func(a, b *node) bool { return a != x && b != x }))
 			return func() { c.heal(false) }
 		},
-	} {
-		leader := c.leader()
+	}
+	listed := make(map[string]*faults.LongLease)
+	for name := range takeovers {
+		listed[name] = faults.NewLongLease(t, c.nodes[0].client)
+	}
+	faults.Age(t, c.nodes[0].client)
+	for name, begin := range takeovers {
+		leader, renewed := c.leader(), listed[name]
 		renewed.Renew(leader.client)
 		end, others := begin(leader), c.others(leader)
 		c.serve(name, others...)
-		abandoned.NotRenewedSince(aged, others[0].client, name)
-		renewed.Deadline(others[0].client, name)
+		abandoned.KeptItsTime(others[0].client, name)
+		renewed.Left(others[0].client, name)
 		end()
 		c.serve("the end of "+name, c.nodes...)
-		time.Sleep(election) // for the copy of the deadlines
 	}
 	for range 4 {
 		leader := c.leader()
@@ -52,7 +52,16 @@ func TestLeasesKeepTheirTime(t *testing.T) {
 		}
 		leader.Restart()
 	}
-	abandoned.NotRenewedSince(aged, c.nodes[0].client, "a rolling restart")
+	abandoned.KeptItsTime(c.nodes[0].client, "a rolling restart")
+	for _, x := range c.nodes {
+		x.Kill()
+	}
+	var starting sync.WaitGroup
+	for _, x := range c.nodes {
+		starting.Go(x.Restart)
+	}
+	starting.Wait()
+	abandoned.KeptItsTime(c.nodes[0].client, "a restart of all nodes")
 }
 
 // TestLeasesWithWitness: a node renews a lease while it runs alone, and the other one takes over later.
@@ -61,7 +70,7 @@ func TestLeasesWithWitness(t *testing.T) {
 	t.Parallel()
 	p := startPair(t, nil)
 	abandoned, renewed := faults.NewLongLease(t, p.nodes[0].client), faults.NewLongLease(t, p.nodes[0].client)
-	aged := age()
+	faults.Age(t, p.nodes[0].client)
 	alone := p.leader()
 	frozen := p.others(alone)[0]
 	faults.Signal(t, frozen.Server, syscall.SIGSTOP)
@@ -80,28 +89,71 @@ func TestLeasesWithWitness(t *testing.T) {
 		}
 		return survivor != nil
 	})
-	abandoned.NotRenewedSince(aged, survivor.client, "the failover")
-	renewed.Deadline(survivor.client, "the failover")
+	abandoned.KeptItsTime(survivor.client, "the failover")
+	renewed.Left(survivor.client, "the failover")
 }
 
-// TestLeasesBesideReleasedNode: the renewals of a leader that tells nobody about them still count.
+// TestLeasesBesideReleasedNode: an older leader renews a lease that a checkpoint lists, and hands over at once.
 func TestLeasesBesideReleasedNode(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	programs := []string{harness.ReleasedBinary(t, withSeats), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
-	c := startClusterOf(t, 3, func(i int) string { return programs[i] })
-	lead := func(x *node) {
-		faults.Retry(t, x.name+" leads", func(ctx context.Context) error {
-			_, err := c.leader().client.MoveLeader(ctx, x.MemberID())
-			return err
+	for _, release := range []string{withSeats, withStandbys} {
+		t.Run(release[:8], func(t *testing.T) {
+			t.Parallel()
+			programs := []string{harness.ReleasedBinary(t, release), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
+			c := startClusterOf(t, 3, func(i int) string { return programs[i] })
+			lead := func(x *node) {
+				faults.Retry(t, x.name+" leads", func(ctx context.Context) error {
+					_, err := c.leader().client.MoveLeader(ctx, x.MemberID())
+					return err
+				})
+			}
+			lead(c.nodes[1])
+			l := faults.NewLongLease(t, c.nodes[1].client)
+			faults.Age(t, c.nodes[1].client)
+			lead(c.nodes[2])
+			l.KeptItsTime(c.nodes[0].client, "a new leader")
+			lead(c.nodes[0])
+			l.Renew(c.nodes[1].client)
+			lead(c.nodes[2])
+			l.Left(c.nodes[2].client, "a leader of an older release")
+			c.sameData(c.nodes...)
 		})
 	}
-	lead(c.nodes[1])
-	l := faults.NewLongLease(t, c.nodes[1].client)
-	l.Renew(c.nodes[0].client)
-	lead(c.nodes[0])
-	age()
-	l.Renew(c.nodes[0].client)
-	lead(c.nodes[2])
-	l.Deadline(c.nodes[2].client, "a leader of an older release")
+}
+
+// TestLeasesAcrossReleases: a restart renews no lease, the previous release finds a log with checkpoints intact, and its
+// renewals count after the next upgrade.
+func TestLeasesAcrossReleases(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, datastore := range datastores {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			current, url, backup := harness.KeelsonBinary(t), datastore(t), harness.TempDir(t)
+			s := harness.StartProgram(t, harness.Keelson, current, "--datastore", url, "--continuous-backup="+backup)
+			c := faults.NewClient(t, s.Endpoint)
+			terms := func() int { return bytes.Count(s.Log(), []byte(`"this instance expires leases"`)) }
+			restart := func(program string) {
+				before := terms()
+				s.Kill()
+				s.Program = program
+				s.Restart()
+				harness.Eventually(t, "the server is the lessor", func() bool { return url == "sqlite" || terms() > before })
+			}
+			l := faults.NewLongLease(t, c)
+			faults.Age(t, c)
+			restart(current)
+			l.KeptItsTime(c, "a restart")
+			testaid.Must(t, s.Stop())
+
+			s.Program = harness.PreviousBinary(t)
+			runProgram(t, s, "check", "--datastore="+url, "--data-dir="+s.Dir+"/data")
+			runProgram(t, s, "get", "/aged", "--from="+backup)
+			restart(s.Program)
+			l.Renew(c)
+			restart(current)
+			l.Left(c, "an older release")
+		})
+	}
 }

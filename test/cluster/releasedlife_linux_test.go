@@ -93,32 +93,3 @@ func TestReleasedReturn(t *testing.T) {
 	c.registerNodes()
 	c.awaitVoters(3, 3)
 }
-
-// TestReleasedDeadlines: the checkout continues the deadlines that this release has stored in a shared database.
-func TestReleasedDeadlines(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	for _, name := range []string{"PostgreSQL", "MariaDB"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			released, url := harness.ReleasedBinary(t, withStandbys), datastores[name](t)
-			s := harness.StartProgram(t, harness.Keelson, released, "--name=a", "--datastore", url)
-			other := harness.StartProgram(t, harness.Keelson, released, "--name=b", "--datastore", url) // a single instance stores none
-			client := faults.NewClient(t, s.Endpoint)
-			abandoned, renewed := faults.NewLongLease(t, client), faults.NewLongLease(t, client)
-			time.Sleep(55 * time.Second) // more than a takeover may add
-			renewed.Renew(client)
-			other.Kill()
-			s.Kill()
-			killed := time.Now()
-
-			terms := func() int { return bytes.Count(s.Log(), []byte(`"this instance expires leases"`)) }
-			before := terms()
-			s.Program = harness.KeelsonBinary(t)
-			s.Restart()
-			harness.Eventually(t, "the checkout becomes the lessor", func() bool { return terms() > before })
-			abandoned.NotRenewedSince(killed, client, "the upgrade")
-			renewed.Deadline(client, "the upgrade")
-		})
-	}
-}

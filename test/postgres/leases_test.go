@@ -108,8 +108,7 @@ func TestLeasesKeepTheirTime(t *testing.T) {
 	c := startCluster(t, 2)
 	first := c.lessor()
 	abandoned, renewed := faults.NewLongLease(t, first.client(t)), faults.NewLongLease(t, first.client(t))
-	time.Sleep(55 * time.Second) // more than a takeover may add
-	aged := time.Now()
+	faults.Age(t, first.client(t))
 	old, next := first, c.instances[0]
 	if next == old {
 		next = c.instances[1]
@@ -124,9 +123,10 @@ func TestLeasesKeepTheirTime(t *testing.T) {
 			t.Error(err)
 		}
 		harness.Eventually(t, "the other instance takes over", func() bool { return terms() > before })
+		faults.NewLongLease(t, next.client(t)).Renew(next.client(t)) // after the new lessor's first checkpoint
 		old.Restart()
-		renewed.Deadline(next.client(t), how)
-		abandoned.NotRenewedSince(aged, next.client(t), how)
+		renewed.Left(next.client(t), how)
+		abandoned.KeptItsTime(next.client(t), how)
 		old, next = next, old
 	}
 }

@@ -33,6 +33,7 @@ const (
 const (
 	Lock           = Database + ".lock"       // never synced; it also shows that a server has used the directory
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
+	LessorTerm     = Database + ".copy-term"  // no copy: older releases delete such names, which shows that one has run
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	Retentions     = "longer-retentions"      // the retentions of backups that a single server has had above their defaults

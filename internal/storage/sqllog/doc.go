@@ -76,6 +76,7 @@
 // The instance named in the lessor row keeps the deadlines. Another may take the row when
 // its term is over. ExpireLeases locks the row while it decides, so the next lessor and
 // every renewal see the decision, and an instance that wakes up late can decide nothing.
+// Terms are counted (term.go), so that a lessor knows whose checkpoint it may inherit.
 // Package duty makes a lessor resign that cannot do its work (role.go).
 //
 // # Compaction

@@ -53,7 +53,7 @@ type SQL struct {
 	Instances     string // seconds -> number of reports within that time of now
 	Expired       string // -> lease
 	TimeLeft      string // lease, the same lease -> seconds or NULL, whether the lessor has stored a deadline or an expiry
-	TimesLeft     string // -> lease, seconds; for all deadlines and renewals
+	Term          string // instance -> the lessor's term, or 0; no row unless the instance had the role last
 	Behind        string // instance, seconds -> lowest seq in the others' reports since then
 	DeleteFuture  string // instance, seconds; deletes the others' reports dated further ahead
 	ClusterID     string // -> the ID; empty if not set yet, NULL if an old release made the tables
@@ -212,10 +212,8 @@ type Writer interface {
 
 // Leases reads and writes the lease tables; see lease.Notes.
 type Leases interface {
-	// Claim takes or keeps the lessor row. An instance that takes it postpones the deadlines by the time for
-	// which the row was free, after it has extended them to the renewals. If the database's clock has gone back, or
-	// after Take if the deadlines lack their mark, it deletes the deadlines and renewals instead.
-	Claim(ctx context.Context, kind ClaimKind) (held bool, err error)
+	// Claim takes (first) or keeps the lessor row. Taking it deletes the deadlines and counts a term: see term.go.
+	Claim(ctx context.Context, first bool) (held bool, err error)
 	// Renew durably extends the leases that have not expired, and returns those.
 	Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error)
 	// Expire durably expires the leases that nobody has renewed, and returns the time left
@@ -224,7 +222,4 @@ type Leases interface {
 	Forget(ctx context.Context, ids []int64) error
 	// SetDeadlines durably stores deadlines, unless later ones are stored.
 	SetDeadlines(ctx context.Context, ids []int64, left []time.Duration) error
-	// MarkDeadlines durably sets the mark, which is a deadline for the lease 0, or deletes all deadlines. It fails
-	// unless this instance is the lessor.
-	MarkDeadlines(ctx context.Context, set bool) error
 }

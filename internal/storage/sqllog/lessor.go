@@ -14,6 +14,9 @@ import (
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
+// MaxClaim is the furthest that the time in the lessor row can be ahead. A later time comes from another clock.
+const MaxClaim = sharedlog.ClaimTerm + sharedlog.ClockSlack
+
 // deadlineRows is how many deadlines one statement writes.
 const deadlineRows = 1000
 
@@ -55,7 +58,7 @@ func (l *Log) Claim(ctx context.Context, first bool) (held bool, err error) {
 	defer l.lockPeriodic()()
 	defer l.watchLocks()()
 	err = l.Pool.With(ctx, func(c Conn) (err error) {
-		if held, err = l.tenure.claim(ctx, c, first); held || err != nil || !first {
+		if held, err = c.Claim(ctx, first); held || err != nil || !first {
 			return err
 		}
 		return l.checkLessorRow(ctx, c)
@@ -147,10 +150,6 @@ func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) erro
 	if !l.Others.Load() {
 		return nil
 	}
-	return l.storeDeadlines(ctx, left)
-}
-
-func (l *Log) storeDeadlines(ctx context.Context, left map[int64]time.Duration) error {
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), deadlineRows) {
 		times := make([]time.Duration, len(ids))
 		for i, id := range ids {

@@ -65,10 +65,9 @@ type Log struct {
 	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
 	readers, scans, scanStarts chan struct{}
 
-	tenure tenure
-
 	values    *sharedlog.Values
 	heads     sharedlog.Calls[Head]
+	terms     sharedlog.Calls[heldTerm]
 	renewals  sharedlog.Calls[sharedlog.Renewals]
 	size      sharedlog.Size
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it

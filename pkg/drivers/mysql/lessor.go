@@ -30,14 +30,15 @@ const (
 	takeLessor   = setLessor + " AND turns = ?"
 	keepLessor   = setLessor + " AND holder = ? AND " + claimRuns
 
-	// Expired leases always stay, since their revoke may be in flight. An instance that
-	// keeps the row only deletes the remains of leases that clients have revoked.
+	// Expired leases always stay, since their revoke may be in flight. The rows that have long
+	// passed are the remains of leases that clients have revoked.
 	clearRenewals  = "DELETE FROM keelson_renewal WHERE NOT expired AND (? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR)"
 	clearDeadlines = "DELETE FROM keelson_deadline WHERE ? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"
 
-	extendDeadlines = "INSERT INTO keelson_deadline (lease, until) SELECT lease, until FROM keelson_renewal WHERE NOT expired" + orPostpone
-	shiftDeadlines  = "UPDATE keelson_deadline SET until = until + INTERVAL ? MICROSECOND"
-	selectMarked    = "SELECT COUNT(*) > 0 FROM keelson_deadline WHERE lease = 0"
+	countTerm = insertRenewals + "(0, UTC_TIMESTAMP(3) + INTERVAL 100 YEAR, FALSE)" +
+		" ON DUPLICATE KEY UPDATE until = until - INTERVAL 1000 MICROSECOND"
+	selectTerm = "SELECT COALESCE((SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', until) DIV 1000 FROM keelson_renewal WHERE lease = 0), 0)" +
+		" FROM keelson_lessor WHERE id = 1 AND holder = ?"
 
 	selectTaken = "SELECT " + claimRuns + " FROM keelson_lessor WHERE id = 1"
 
@@ -59,9 +60,7 @@ const (
 	insertDeadlines = "INSERT INTO keelson_deadline (lease, until) VALUES "
 	deadline        = "(?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND)"
 	orPostpone      = " ON DUPLICATE KEY UPDATE keelson_deadline.until = GREATEST(keelson_deadline.until, VALUES(until))"
-	selectTimesLeft = "SELECT lease, TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), until) / 1e6 FROM (" +
-		"SELECT lease, until FROM keelson_renewal WHERE NOT expired UNION ALL SELECT lease, until FROM keelson_deadline) n"
-	selectTimeLeft = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6, COALESCE(MAX(by_lessor), FALSE) FROM (" +
+	selectTimeLeft  = "SELECT TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), MAX(until)) / 1e6, COALESCE(MAX(by_lessor), FALSE) FROM (" +
 		"SELECT until, expired AS by_lessor FROM keelson_renewal WHERE lease = ? " +
 		"UNION ALL SELECT until, TRUE FROM keelson_deadline WHERE lease = ?) n"
 
@@ -74,55 +73,43 @@ const (
 	claimSeconds = int(sharedlog.ClaimTerm / time.Second)
 )
 
-func (c conn) Claim(ctx context.Context, kind sqllog.ClaimKind) (held bool, err error) {
+func (c conn) Claim(ctx context.Context, first bool) (held bool, err error) {
 	err = c.Transaction(ctx, func() (err error) {
-		if kind != sqllog.Keep {
-			held, err = c.takeLessor(ctx, kind == sqllog.Regain)
+		var ahead bool
+		if first {
+			held, ahead, err = c.takeLessor(ctx)
+		} else {
+			held, err = c.update(ctx, keepLessor, c.l.core.Instance, claimSeconds, c.l.core.Instance)
+		}
+		if !held {
 			return err
 		}
-		if held, err = c.update(ctx, keepLessor, c.l.core.Instance, claimSeconds, c.l.core.Instance); !held {
+		if err := c.Exec(ctx, clearRenewals, ahead); err != nil {
 			return err
 		}
-		return c.clearLeases(ctx, false)
+		if err := c.Exec(ctx, clearDeadlines, first); err != nil || !first {
+			return err
+		}
+		return c.Exec(ctx, countTerm)
 	})
 	return held, err
 }
 
-// takeLessor is Claim for an instance that is not the lessor yet.
-func (c conn) takeLessor(ctx context.Context, regain bool) (bool, error) {
-	var own, marked bool
+// takeLessor takes the row if it is free. ahead is set if the time in it came from another clock.
+func (c conn) takeLessor(ctx context.Context) (held, ahead bool, _ error) {
+	var own bool
 	var vacant, turns int64
 	if err := c.QueryRow(ctx, selectLessor, c.l.core.Instance).Scan(&own, &vacant, &turns); errors.Is(err, sql.ErrNoRows) {
-		return false, nil // the caller explains it
+		return false, false, nil // the caller explains it
 	} else if err != nil {
-		return false, err
+		return false, false, err
 	}
-	ahead := -vacant >= sqllog.MaxClaim.Microseconds()
-	free := ahead || vacant >= 0
-	if !own && !free || regain && (ahead || !own) {
-		return false, nil
+	ahead = -vacant >= sqllog.MaxClaim.Microseconds()
+	if !own && !ahead && vacant < 0 {
+		return false, false, nil
 	}
-	if held, err := c.update(ctx, takeLessor, c.l.core.Instance, claimSeconds, turns); !held {
-		return false, err
-	}
-	if err := c.QueryRow(ctx, selectMarked).Scan(&marked); err != nil {
-		return false, err
-	}
-	if ahead || !marked && !regain {
-		return true, c.clearLeases(ctx, true)
-	}
-	if err := c.Exec(ctx, extendDeadlines); err != nil {
-		return false, err
-	}
-	return true, c.Exec(ctx, shiftDeadlines, max(0, vacant))
-}
-
-// clearLeases deletes the renewals and deadlines: all, or only those that have long passed.
-func (c conn) clearLeases(ctx context.Context, all bool) error {
-	if err := c.Exec(ctx, clearRenewals, all); err != nil {
-		return err
-	}
-	return c.Exec(ctx, clearDeadlines, all)
+	held, err := c.update(ctx, takeLessor, c.l.core.Instance, claimSeconds, turns)
+	return held, ahead, err
 }
 
 // update runs a statement and reports whether it has found a row to change.
@@ -193,16 +180,4 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 		args = append(args, id, left[i].Microseconds())
 	}
 	return c.Exec(ctx, insertDeadlines+list(deadline, len(ids))+orPostpone, args...)
-}
-
-func (c conn) MarkDeadlines(ctx context.Context, set bool) error {
-	return c.Transaction(ctx, func() error {
-		if held, err := c.update(ctx, holdLessor, c.l.core.Instance); !held {
-			return cmp.Or(err, ErrNotLessor)
-		}
-		if set {
-			return c.SetDeadlines(ctx, []int64{0}, []time.Duration{sharedlog.MaxLeft})
-		}
-		return c.Exec(ctx, clearDeadlines, true)
-	})
 }

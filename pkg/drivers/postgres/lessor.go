@@ -15,34 +15,33 @@ import (
 // was renewed, or that it has expired, whichever came first.
 
 const (
-	// claimLessor takes ($3), regains ($3 and $5) or keeps the row; see sqllog.Leases. Expired
-	// leases always stay, since their revoke may be in flight. An instance that keeps the row
-	// only deletes the remains of leases that clients have revoked.
+	// claimLessor takes ($3) or keeps the row; see sqllog.Leases. Expired leases always stay,
+	// since their revoke may be in flight. Otherwise it deletes the remains of leases that
+	// clients have revoked.
 	//
 	// If the time in the row is too far ahead, another clock has set it: that of the
 	// server before a failover. The row is then free, and even its holder must take it
 	// again, since the times of the renewals come from that clock, too.
 	claimLessor = `WITH claimed AS (
 			UPDATE keelson.lessor l SET holder = $1, until = now() + $2 * interval '1 second'
-			FROM (SELECT until, until >= now() + $4 * interval '1 second' AS ahead FROM keelson.lessor WHERE id = 1) was
-			WHERE id = 1 AND CASE WHEN l.until >= now() + $4 * interval '1 second' THEN $3 AND NOT $5
-				WHEN l.until > now() OR $5 THEN holder = $1 ELSE $3 END
-			RETURNING greatest(0, extract(epoch FROM now() - was.until)) * interval '1 second' AS vacant,
-				$3 AND (was.ahead OR NOT $5 AND NOT EXISTS (SELECT 1 FROM keelson.deadline WHERE lease = 0)) AS clears
-		), postponed AS (
-			INSERT INTO keelson.deadline (lease, until)
-			SELECT lease, max(until) + vacant FROM claimed, (` + selectDeadlines + `) n
-			WHERE $3 AND NOT clears GROUP BY lease, vacant ORDER BY lease
-			` + orPostpone + `
+			FROM (SELECT until >= now() + $4 * interval '1 second' AS ahead FROM keelson.lessor WHERE id = 1) was
+			WHERE id = 1 AND CASE WHEN l.until > now() AND l.until < now() + $4 * interval '1 second' THEN holder = $1 ELSE $3 END
+			RETURNING ahead
+		), counted AS (
+			INSERT INTO keelson.renewal (lease, until, expired)
+			SELECT 0, date_trunc('milliseconds', now()) + interval '100 years', false FROM claimed WHERE $3
+			ON CONFLICT (lease) DO UPDATE SET until =
+				CASE WHEN (SELECT ahead FROM claimed) THEN excluded.until ELSE renewal.until - interval '1 millisecond' END
 		), cleared AS (
-			DELETE FROM keelson.renewal USING claimed WHERE NOT expired AND (clears OR NOT $3 AND until < now() - interval '1 hour')
+			DELETE FROM keelson.renewal USING claimed
+			WHERE lease <> 0 AND NOT expired AND (ahead OR until < now() - interval '1 hour')
 		), past AS (
-			DELETE FROM keelson.deadline USING claimed WHERE clears OR NOT $3 AND until < now() - interval '1 hour'
+			DELETE FROM keelson.deadline USING claimed WHERE $3 OR until < now() - interval '1 hour'
 		)
 		SELECT count(*), ` + unawaited + ` FROM claimed`
 
-	selectDeadlines = "SELECT lease, until FROM keelson.deadline UNION ALL SELECT lease, until FROM keelson.renewal WHERE NOT expired"
-	orPostpone      = "ON CONFLICT (lease) DO UPDATE SET until = greatest(deadline.until, excluded.until)"
+	selectTerm = `SELECT coalesce((SELECT round(extract(epoch FROM until) * 1000)::bigint FROM keelson.renewal WHERE lease = 0), 0)
+		FROM keelson.lessor WHERE id = 1 AND holder = $1`
 
 	// claimRuns says whether an instance holds the row. The 20 s are sqllog.MaxClaim.
 	claimRuns = "until > now() AND until < now() + interval '20 seconds'"
@@ -75,21 +74,9 @@ const (
 	upsertDeadlines = `WITH noted AS (
 			INSERT INTO keelson.deadline (lease, until)
 			SELECT lease, now() + seconds * interval '1 second' FROM unnest($1::bigint[], $2::double precision[]) AS r (lease, seconds)
-			` + orPostpone + `
+			ON CONFLICT (lease) DO UPDATE SET until = greatest(deadline.until, excluded.until)
 		)
 		SELECT ` + hearWarnings
-
-	// markDeadlines sets the mark ($2), or deletes all deadlines. Like expireLeases, it keeps the next lessor waiting.
-	markDeadlines = `WITH held AS (
-			SELECT id FROM keelson.lessor WHERE id = 1 AND holder = $1 AND until > now() FOR SHARE
-		), marked AS (
-			INSERT INTO keelson.deadline (lease, until) SELECT 0, now() + interval '100 years' FROM held WHERE $2 ON CONFLICT DO NOTHING
-		), cleared AS (
-			DELETE FROM keelson.deadline USING held WHERE NOT $2
-		)
-		SELECT count(*) > 0, ` + hearWarnings + ` FROM held`
-
-	selectTimesLeft = "SELECT lease, extract(epoch FROM until - now())::double precision FROM (" + selectDeadlines + ") n"
 
 	selectTimeLeft = `SELECT extract(epoch FROM max(until) - now())::double precision, coalesce(bool_or(by_lessor), false) FROM (
 			SELECT until, expired AS by_lessor FROM keelson.renewal WHERE lease = $1
@@ -100,10 +87,9 @@ const (
 		DELETE FROM keelson.renewal WHERE lease = ANY($1)`
 )
 
-func (c conn) Claim(ctx context.Context, kind sqllog.ClaimKind) (bool, error) {
+func (c conn) Claim(ctx context.Context, first bool) (bool, error) {
 	var claimed int
-	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(),
-		kind != sqllog.Keep, sqllog.MaxClaim.Seconds(), kind == sqllog.Regain).Scan(&claimed, nil)
+	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, sqllog.MaxClaim.Seconds()).Scan(&claimed, nil)
 	return claimed > 0, err
 }
 
@@ -149,13 +135,4 @@ func (c conn) SetDeadlines(ctx context.Context, ids []int64, left []time.Duratio
 		seconds[i] = d.Seconds()
 	}
 	return commit(c.pg, func() error { return c.Exec(ctx, upsertDeadlines, ids, seconds) })
-}
-
-func (c conn) MarkDeadlines(ctx context.Context, set bool) error {
-	var held bool
-	err := commit(c.pg, func() error { return c.QueryRow(ctx, markDeadlines, c.l.core.Instance, set).Scan(&held, nil) })
-	if err == nil && !held {
-		return ErrNotLessor
-	}
-	return err
 }

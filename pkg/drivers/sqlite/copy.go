@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -305,7 +306,9 @@ func (c *Copy) Rest(ctx context.Context, fn func(first int64, content []byte) er
 func removeAsides(path string) error {
 	found, err := durable.Match(filepath.Dir(path), filepath.Base(path)+asideSuffix)
 	for _, file := range found {
-		err = errors.Join(err, os.Remove(file))
+		if filepath.Base(file) != layout.LessorTerm {
+			err = errors.Join(err, os.Remove(file))
+		}
 	}
 	return err
 }

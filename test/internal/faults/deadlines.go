@@ -40,35 +40,39 @@ func (l *LongLease) Renew(c *clientv3.Client) {
 	})
 }
 
-// Deadline asks c, and returns a time that is not after the lease's deadline. It fails the test if the lease would
-// expire early.
-func (l *LongLease) Deadline(c *clientv3.Client, after string) (deadline time.Time) {
+// Left asks c for the lease's remaining time. It fails the test if the lease would expire early.
+func (l *LongLease) Left(c *clientv3.Client, after string) (left time.Duration) {
 	l.t.Helper()
-	for range 2 { // the first request may wait for the takeover, which makes its result vague
-		Retry(l.t, "the time to live", func(ctx context.Context) error {
-			asked := time.Now()
-			resp, err := c.TimeToLive(ctx, l.id)
-			if err != nil {
-				return err
-			}
-			left := time.Duration(resp.TTL) * time.Second // rounded down
-			if early := time.Until(l.promised) - left - time.Second; early > 0 {
-				l.t.Errorf("after %s, a lease would expire %v early", after, early)
-			}
-			deadline = asked.Add(left)
-			return nil
-		})
+	Retry(l.t, "the time to live", func(ctx context.Context) error {
+		resp, err := c.TimeToLive(ctx, l.id)
+		if err == nil {
+			left = time.Duration(resp.TTL) * time.Second // rounded down
+		}
+		return err
+	})
+	if early := time.Until(l.promised) - left - time.Second; early > 0 {
+		l.t.Errorf("after %s, a lease would expire %v early", after, early)
 	}
-	return deadline
+	return left
 }
 
-// NotRenewedSince fails the test if the lease has got its full TTL at since or later.
-func (l *LongLease) NotRenewedSince(since time.Time, c *clientv3.Client, after string) {
+// KeptItsTime follows Age and a takeover. It fails the test if the takeover has renewed the lease.
+func (l *LongLease) KeptItsTime(c *clientv3.Client, after string) {
 	l.t.Helper()
-	deadline := l.Deadline(c, after)
-	late := deadline.Sub(l.promised).Round(time.Second)
-	if deadline.After(since.Add(time.Hour - 2*time.Second)) {
-		l.t.Fatalf("%s has renewed a lease: it would expire %v late", after, late)
+	if left := l.Left(c, after); left > time.Hour-checkpoints {
+		l.t.Fatalf("%s has renewed a lease: it has %v left", after, left)
 	}
-	l.t.Logf("after %s, a lease would expire %v late", after, late)
+}
+
+// checkpoints is the interval of the lessor's checkpoints.
+const checkpoints = 30 * time.Second
+
+// Age waits until a checkpoint lists the leases that exist now. No client can see a checkpoint, so there is no signal to wait for.
+func Age(t testing.TB, c *clientv3.Client) {
+	t.Helper()
+	time.Sleep(2*checkpoints + 5*time.Second)
+	Retry(t, "a write", func(ctx context.Context) error {
+		_, err := c.Put(ctx, "/aged", "")
+		return err
+	})
 }
