@@ -23,8 +23,9 @@ type site struct {
 	log   *memlog.Log
 	store *store.Store
 	*Lessor
-	term uint64
-	stop func()
+	term  uint64
+	fault memlog.Fault // of the next lessor's first write
+	stop  func()
 
 	mu      sync.Mutex
 	revoked map[int64]time.Time // mu
@@ -51,6 +52,8 @@ func (s *site) takeOver(older bool) {
 	s.stop()
 	s.term++
 	s.log = s.disk.Open(nil)
+	s.log.InjectFault(s.fault)
+	s.fault = memlog.NoFault
 	st, err := store.Open(s.t.Context(), s.log, store.Options{Logger: testaid.NoLog()})
 	testaid.Must(s.t, err)
 	opt := Options{Logger: testaid.NoLog(), Checkpoints: st}
@@ -186,6 +189,14 @@ func TestTakeover(t *testing.T) {
 		_, err := s.Renew(s.t.Context(), id)
 		testaid.Must(s.t, err)
 	}
+	// A single server cannot read the number of its term at one start, but can at the next.
+	renewInAnotherTerm := func(s *site, id int64) {
+		own := s.term
+		s.term, s.fault = 100, memlog.FailFull
+		s.takeOver(false)
+		renew(s, id)
+		s.term = own
+	}
 	for name, c := range map[string]struct {
 		after time.Duration
 		then  func(*site, int64)
@@ -195,6 +206,7 @@ func TestTakeover(t *testing.T) {
 		"not renewed":        {2 * time.Minute, func(*site, int64) {}, 8 * time.Minute},
 		"two takeovers":      {2 * time.Minute, func(s *site, _ int64) { s.takeOver(false) }, 8 * time.Minute},
 		"renewed":            {2 * time.Minute, renew, ttl},
+		"renewed in between": {2 * time.Minute, renewInAnotherTerm, ttl},
 		"an older release":   {2 * time.Minute, func(s *site, _ int64) { s.takeOver(true) }, ttl},
 		"renewed, abandoned": {0, func(s *site, id int64) { renew(s, id); s.takeOver(false); pass(time.Minute) }, 9 * time.Minute},
 		"almost expired":     {9 * time.Minute, func(s *site, _ int64) { pass(45 * time.Second); s.grant(ttl) }, deadlines.Interval},
