@@ -20,6 +20,7 @@ var unpaced = map[string][]string{
 		"internal/storage/repair/install.go lock",
 		"pkg/backup/origin.go mark",
 		"pkg/config/log.go openLogFile",
+		"pkg/datadir/term.go Term",
 		"pkg/drivers/sqlite/lock.go openLocked",
 		"pkg/drivers/sqlite/lock.go replaceLock",
 		"pkg/drivers/sqlite/receipt.go open",

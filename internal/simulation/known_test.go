@@ -26,10 +26,6 @@ var knownFailures = []knownFailure{
 		"a recovery misses an inherited backup", ruleBackedUp, `inherited settings are lost`,
 		"61 shrink:3 partition:1 bucket-away:1 bucket-away:3 lost-disk:1",
 	},
-	{
-		"a restart beside a witness shortens leases", ruleLease, `witness: true.*are cut off.*(kill -9|systemctl stop|lose power)`,
-		"1715 partition:269542 +kill:382498",
-	},
 }
 
 func findKnown(r *result) *knownFailure {

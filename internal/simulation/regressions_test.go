@@ -26,6 +26,7 @@ var regressions = map[string]string{
 	// Two nodes and a witness.
 	"witness":           "1 stale-survivor:1 witness-away:1 new-witness:1 dead-disks:1 restore:1",
 	"returning volumes": "1 reset:568 missing-mount:883",
+	"a lone renewal":    "1715 partition:269542 +kill:382498",
 	"lost pair":         "5 dead-disks:1", // with only local snapshots
 }
 

@@ -97,7 +97,7 @@ var Table = []Entry{
 
 	// The state of the server and its jobs.
 	{Lazy, "pkg/drivers/sqlite", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
-	{LessorTerm, "pkg/datadir", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
+	{LessorTerm, "pkg/datadir", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
 	{Crashes, "internal/base/startup", Label, Missing, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{LastDatastore, "pkg/embed", Label, Refused, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{Seat, "internal/cluster/memberfile", Loose, Missing, Update, Update, Keep, Update, Omit, Guarded},
