@@ -133,7 +133,7 @@ func isLearner(members raftlog.Members, id uint64, ready bool) (learner, sure bo
 // that it cannot store: the leader has done the write, and linearizable reads fail on
 // this node. Neither does a node whose reads the leader answers.
 func (n *Node) Reach(ctx context.Context, revision int64) error {
-	return n.relay.Await(ctx, func(ctx context.Context) error { return n.reach(ctx, revision) })
+	return n.relay.Reach(ctx, revision, n.reach)
 }
 
 func (n *Node) reach(ctx context.Context, revision int64) error {

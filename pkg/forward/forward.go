@@ -283,7 +283,8 @@ func (n *Node) awaitResult(ctx context.Context, r *Request) error {
 	var err error
 	if r.Fence {
 		err = n.cfg.Fence(ctx)
-	} else {
+	}
+	if err == nil { // also after the fence: a node that is excused from both notes the revision
 		err = n.cfg.Cluster.Reach(ctx, h.Revision)
 	}
 	if err != nil {

@@ -96,7 +96,7 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	err := s.rejectOnLearner(r.row, nil)
 	if err == nil {
 		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error {
-			return s.routeStream(countingStream{led, r}, r.row, info, func(routed grpc.ServerStream) error {
+			return s.routeStream(countingStream{led, r}, r.row, func(routed grpc.ServerStream) error {
 				if r.row.perms.needs == nil {
 					return handler(srv, routed)
 				}
@@ -182,7 +182,7 @@ var methods = named(map[string]*method{
 	pb.KV_Compact_FullMethodName: {perms: rootRole, leader: empty[pb.CompactionResponse], noTimeout: of((*pb.CompactionRequest).GetPhysical),
 		once: true, afterForward: awaitDeleted, changes: otherData},
 
-	pb.Watch_Watch_FullMethodName: {perms: perWatch, relayed: always},
+	pb.Watch_Watch_FullMethodName: {perms: perWatch}, // is relayed watcher by watcher: see relaywatch.go
 
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
 	historypb.Purge_Purge_FullMethodName:      {perms: validated(checkPurge, needs(purgePerms)), sideEffects: true},

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
@@ -23,28 +22,66 @@ import (
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
-// This file lets the leader answer the reads and watches of a node that has fallen behind. Package relay has the rule.
+// This file lets the leader answer the reads of a node that has fallen behind. Package relay has the rule.
 // The leader checks the caller and makes the response, which passes through here without being decoded.
 
 const (
 	relayPause = 100 * time.Millisecond // before a read is sent to the leader again
-	relayGrace = 200 * time.Millisecond // for the leader's last progress notification on a watch stream
 
 	maxRelayedLists = 16
 )
 
-// errWatchMoves makes etcd's client resume its watchers. "No leader" would cancel them, and kube-apiserver would list again.
-var errWatchMoves = status.Error(codes.Unavailable, "keelson: another node takes over this watch stream: resume it")
+// followsRelay reports whether the requests of ctx follow the switch. Those of another node do not, so none travels in circles.
+func (s *Server) followsRelay(ctx context.Context) bool {
+	return s.cfg.Relay != nil && ctx.Value(peerKey{}) == nil
+}
 
-// mayRelay reports whether req follows the switch. A request from another node does not, so none travels in circles.
+// mayRelay reports whether the leader may have to answer req.
 func (s *Server) mayRelay(ctx context.Context, m *method, req any) bool {
-	return s.cfg.Relay != nil && m.relayed.has(req) && ctx.Value(peerKey{}) == nil
+	return m.relayed.has(req) && s.followsRelay(ctx)
+}
+
+// showOwnWrites precedes a read that this node answers. It waits for the writes that were acknowledged while the node was excused.
+func (s *Server) showOwnWrites(ctx context.Context) error {
+	if s.cfg.Relay.Owed() == 0 {
+		return nil
+	}
+	bounded, cancel := context.WithTimeoutCause(ctx, s.cfg.RequestTimeout, rpctypes.ErrGRPCTimeout)
+	defer cancel()
+	err := s.cfg.Relay.CatchUp(bounded)
+	if err != nil && errors.Is(context.Cause(bounded), rpctypes.ErrGRPCTimeout) {
+		return rpctypes.ErrGRPCTimeout
+	}
+	return toStatus(ctx, err)
+}
+
+// linearizable returns a read as the leader gets it. A serializable one could miss the client's own
+// writes there: the leader may be deposed, or so new that it has not applied them.
+func linearizable(req any) any {
+	switch r := req.(type) {
+	case *pb.RangeRequest:
+		r = proto.CloneOf(r)
+		r.Serializable = false
+		return r
+	case *pb.TxnRequest:
+		r = proto.CloneOf(r)
+		for _, op := range slices.Concat(r.Success, r.Failure) {
+			if read := op.GetRequestRange(); read != nil {
+				read.Serializable = false
+			}
+		}
+		return r
+	}
+	return req
 }
 
 // routeRead answers a unary read here or through the leader.
 func (s *Server) routeRead(ctx context.Context, m *method, req any, here func(context.Context) (any, error)) (resp any, err error) {
 	err = s.repeatRead(ctx, func(ctx context.Context, route relay.Route) (again bool, err error) {
 		if route.Leader == nil {
+			if err := s.showOwnWrites(ctx); err != nil {
+				return false, err
+			}
 			resp, err = here(ctx)
 			return false, err
 		}
@@ -68,7 +105,7 @@ func (s *Server) relayRead(ctx context.Context, leader *grpc.ClientConn, m *meth
 	}
 	return withReservation(ctx, m, req, func(ctx context.Context, req any) (any, error) {
 		resp := new(relayedMessage)
-		if err := leader.Invoke(s.onBehalf(ctx), m.name, req, resp, relayCodec); err != nil {
+		if err := leader.Invoke(s.onBehalf(ctx), m.name, linearizable(req), resp, relayCodec); err != nil {
 			return nil, err
 		}
 		sendUncompressed(ctx)
@@ -96,26 +133,26 @@ func (s *Server) repeatRead(ctx context.Context, read func(context.Context, rela
 	}
 }
 
-// routeStream serves a stream here or through the leader.
-func (s *Server) routeStream(stream grpc.ServerStream, m *method, info *grpc.StreamServerInfo, here func(grpc.ServerStream) error) error {
-	switch {
-	case !s.mayRelay(stream.Context(), m, nil):
+// routeStream serves a stream here or through the leader. The only one that is relayed is RangeStream.
+func (s *Server) routeStream(stream grpc.ServerStream, m *method, here func(grpc.ServerStream) error) error {
+	if !s.mayRelay(stream.Context(), m, nil) {
 		return here(stream)
-	case info.IsClientStream:
-		return s.routeWatch(stream, here)
 	}
-	req := new(emptypb.Empty) // keeps all fields as unknown ones
+	req := new(pb.RangeRequest)
 	if err := stream.RecvMsg(req); err != nil {
 		return err
 	}
 	return s.repeatRead(stream.Context(), func(ctx context.Context, route relay.Route) (bool, error) {
 		attempt := &readAttempt{contextStream: contextStream{stream, ctx}, req: req, keep: route.Keep}
 		if route.Leader == nil {
+			if err := s.showOwnWrites(ctx); err != nil {
+				return false, err
+			}
 			return false, here(attempt)
 		}
 		from, err := route.Leader.NewStream(s.onBehalf(ctx), &grpc.StreamDesc{ServerStreams: true}, m.name, relayCodec)
 		if err == nil {
-			_ = from.SendMsg(req) // if it fails, RecvMsg returns the reason
+			_ = from.SendMsg(linearizable(req)) // if it fails, RecvMsg returns the reason
 			err = copyResponses(attempt, from)
 		}
 		return !attempt.kept, err
@@ -125,16 +162,14 @@ func (s *Server) routeStream(stream grpc.ServerStream, m *method, info *grpc.Str
 // readAttempt is one attempt at a read with several responses. After the first response it stays on its route.
 type readAttempt struct {
 	contextStream
-	req  *emptypb.Empty
+	req  *pb.RangeRequest
 	keep func() bool
 	kept bool
 }
 
 // RecvMsg implements grpc.ServerStream. The handler calls it once.
 func (a *readAttempt) RecvMsg(req any) error {
-	if err := proto.Unmarshal(a.req.ProtoReflect().GetUnknown(), req.(proto.Message)); err != nil {
-		return status.Error(codes.Internal, err.Error()) // as gRPC does
-	}
+	proto.Merge(req.(proto.Message), a.req)
 	return nil
 }
 
@@ -149,53 +184,6 @@ func (a *readAttempt) SendMsg(resp any) error {
 	}
 	<-a.ctx.Done() // it is being canceled
 	return relay.ErrRerouted
-}
-
-// routeWatch serves a watch stream until its route changes.
-func (s *Server) routeWatch(stream grpc.ServerStream, here func(grpc.ServerStream) error) error {
-	err := s.cfg.Relay.Try(stream.Context(), func(ctx context.Context, route relay.Route) error {
-		if route.Leader == nil {
-			return here(contextStream{stream, ctx})
-		}
-		return s.relayWatch(ctx, stream, route.Leader)
-	})
-	if errors.Is(err, relay.ErrRerouted) {
-		return errWatchMoves
-	}
-	return err
-}
-
-// relayWatch connects stream to the leader until routed ends.
-func (s *Server) relayWatch(routed context.Context, stream grpc.ServerStream, leader *grpc.ClientConn) error {
-	ctx, stop := cancelOnClose(stream.Context(), s.stopping, rpctypes.ErrGRPCStopped)
-	defer stop()
-	defer context.AfterFunc(routed, func() { time.AfterFunc(relayGrace, stop) })()
-	to, err := leader.NewStream(s.onBehalf(ctx), &pb.Watch_ServiceDesc.Streams[0], pb.Watch_Watch_FullMethodName, relayCodec)
-	if err != nil {
-		return errWatchMoves
-	}
-	var sending sync.Mutex
-	send := func(req proto.Message) error {
-		sending.Lock()
-		defer sending.Unlock()
-		return to.SendMsg(req)
-	}
-	// As in watchServer.sendLastProgress.
-	progress := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
-	defer context.AfterFunc(routed, func() { _ = send(progress) })()
-	go func() { // not waited for: RecvMsg returns only after gRPC has seen this handler return
-		for {
-			req := new(pb.WatchRequest)
-			if stream.RecvMsg(req) != nil || send(req) != nil {
-				return
-			}
-		}
-	}()
-	_ = copyResponses(stream, to) // whatever has ended it, the client can resume
-	if err := stream.Context().Err(); err != nil {
-		return streamError(stream.Context(), err)
-	}
-	return errWatchMoves
 }
 
 func copyResponses(to grpc.ServerStream, from grpc.ClientStream) error {

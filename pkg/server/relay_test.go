@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -36,6 +37,7 @@ func (s hungStore) Fence(ctx context.Context) error {
 type relaying struct {
 	*member
 	leader *member
+	disk   *memlog.Disk
 	route  *relay.Switch
 	waits  chan struct{}
 }
@@ -45,7 +47,7 @@ const relayLeaderID = 77
 func startRelaying(t *testing.T, peerPort bool) *relaying {
 	t.Helper()
 	disk := new(memlog.Disk)
-	r := &relaying{route: relay.NewSwitch(), waits: make(chan struct{}, 100)}
+	r := &relaying{disk: disk, route: relay.NewSwitch(), waits: make(chan struct{}, 100)}
 	r.leader = startMember(t, memberOptions{disk: disk, peer: true, config: func(c *Config) { c.MemberID = relayLeaderID }})
 	r.member = startMember(t, memberOptions{
 		disk: disk, peer: peerPort,
@@ -57,6 +59,14 @@ func startRelaying(t *testing.T, peerPort bool) *relaying {
 
 func (r *relaying) relayTo(leader *member) {
 	r.route.Set(relay.State{Relays: true, Excused: true}, leader.conn)
+}
+
+// write puts a key that only the leader applies, and returns its revision.
+func (r *relaying) write(t *testing.T, key string) int64 {
+	t.Helper()
+	resp, err := r.leader.kv.Put(testaid.Context(t), &pb.PutRequest{Key: []byte(key)})
+	testaid.Must(t, err)
+	return resp.Header.Revision
 }
 
 // relayedReads returns the header of a read of each kind that takes a fence.
@@ -213,39 +223,6 @@ func createWatch(ctx context.Context, t *testing.T, m *member, key string) (pb.W
 	return stream, resp
 }
 
-// TestWatchMoves: a stream ends when its route changes, and first says from where to resume.
-func TestWatchMoves(t *testing.T) {
-	r := startRelaying(t, false)
-	ctx := testaid.Context(t)
-	local, _ := createWatch(ctx, t, r.member, "a")
-	r.relayTo(r.leader)
-	if resp, err := local.Recv(); err != nil || resp.WatchId != -1 {
-		t.Fatalf("got %v, %v; want a progress notification", resp, err)
-	}
-	_, err := local.Recv()
-	wantError(t, err, errWatchMoves)
-
-	relayed, _ := createWatch(ctx, t, r.member, "a")
-	succeeds(t)(r.leader.kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}))
-	if resp, err := relayed.Recv(); len(resp.GetEvents()) != 1 || resp.Header.MemberId != relayLeaderID {
-		t.Fatalf("got %v, %v; want an event from the leader", resp, err)
-	}
-	r.route.Set(relay.State{}, nil)
-	for err = nil; err == nil; { // on a busy machine, the leader's progress notification may be too late
-		_, err = relayed.Recv()
-	}
-	wantError(t, err, errWatchMoves)
-}
-
-func TestStopEndsRelayedWatch(t *testing.T) {
-	r := startRelaying(t, false)
-	r.relayTo(r.leader)
-	stream, _ := createWatch(testaid.Context(t), t, r.member, "a")
-	r.server.Stop()
-	_, err := stream.Recv()
-	wantError(t, err, errWatchMoves)
-}
-
 func TestExcusedFromAnsweredWrite(t *testing.T) {
 	r := startRelaying(t, false)
 	done := make(chan error, 1)
@@ -268,4 +245,66 @@ func TestRelayVouchesForToken(t *testing.T) {
 	}
 	_, err := node.kv.Range(user, &pb.RangeRequest{Key: []byte("k")})
 	wantError(t, err, rpctypes.ErrGRPCPermissionDenied)
+}
+
+// serializableReads return how many keys "a" they find.
+var serializableReads = map[string]func(context.Context, *member) (int64, error){
+	"Range": func(ctx context.Context, m *member) (int64, error) {
+		resp, err := m.kv.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+		return resp.GetCount(), err
+	},
+	"Txn": func(ctx context.Context, m *member) (int64, error) {
+		get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("a"), Serializable: true}}}
+		resp, err := m.kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{get}})
+		if err != nil {
+			return 0, err
+		}
+		return resp.Responses[0].GetResponseRange().Count, nil
+	},
+	"RangeStream": func(ctx context.Context, m *member) (int64, error) {
+		stream, err := m.kv.RangeStream(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
+		if err != nil {
+			return 0, err
+		}
+		resp, err := stream.Recv()
+		return int64(len(resp.GetRangeResponse().GetKvs())), err
+	},
+}
+
+// TestOwnWriteSurvivesChangeOfLeader: the node has acknowledged a write that only the old leader has applied.
+func TestOwnWriteSurvivesChangeOfLeader(t *testing.T) {
+	for name, read := range serializableReads {
+		t.Run(name, func(t *testing.T) {
+			r, ctx := startRelaying(t, false), testaid.Context(t)
+			next := startMember(t, memberOptions{disk: r.disk, peer: true})
+			r.relayTo(r.leader)
+			revision := r.write(t, "a")
+			testaid.Must(t, r.route.Reach(ctx, revision, func(ctx context.Context, _ int64) error { return r.store.Fence(ctx) }))
+
+			r.relayTo(next)
+			if count, err := read(ctx, r.member); count != 1 {
+				t.Errorf("through the new leader: %d keys, %v", count, err)
+			}
+			r.route.Set(relay.State{Relays: true, Excused: true}, nil)
+			if count, err := read(ctx, r.member); count != 1 {
+				t.Errorf("without a leader: %d keys, %v", count, err)
+			}
+			if owed := r.route.Owed(); owed != 0 {
+				t.Errorf("later reads still wait for revision %d", owed)
+			}
+		})
+	}
+}
+
+func TestReadWithoutOwnWriteTimesOut(t *testing.T) {
+	route, ctx := relay.NewSwitch(), testaid.Context(t)
+	m := startMember(t, memberOptions{config: func(c *Config) { c.Relay, c.RequestTimeout = route, 10*time.Millisecond }})
+	route.Set(relay.State{Relays: true, Excused: true}, nil)
+	succeeds(t)(serializableReads["Range"](ctx, m)) // it has acknowledged nothing yet
+	testaid.Must(t, route.Reach(ctx, 2, func(ctx context.Context, _ int64) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}))
+	_, err := serializableReads["Range"](ctx, m)
+	wantError(t, err, rpctypes.ErrGRPCTimeout)
 }

@@ -330,6 +330,7 @@ func (s *Server) Register(g *grpc.Server) {
 		FragmentBytes:    s.MaxMessageBytes(),
 		MayWatch:         s.authorizeWatch,
 		Oldest:           func(user string) int64 { return s.data.Newest().Store.Auth().Limits(user).Oldest },
+		Relay:            s.relayWatch,
 	}))
 	pb.RegisterLeaseServer(g, &leaseServer{Server: s})
 	pb.RegisterMaintenanceServer(g, &maintenanceServer{Server: s})

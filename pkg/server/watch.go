@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,7 +13,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
@@ -41,6 +41,9 @@ type watchOptions struct {
 
 	// Oldest, unless nil, returns the oldest revision that a user may watch.
 	Oldest func(user string) int64
+
+	// Relay, unless nil, is Server.relayWatch.
+	Relay func(context.Context, *watch.Stream) *watchRelay
 }
 
 // watchServer is the gRPC watch service.
@@ -74,6 +77,8 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 	ctx := rpc.Context()
 	stream := s.newStream()
 	defer stream.Close()
+	relay, stop := s.startRelay(ctx, stream)
+	defer stop()
 
 	// All other work rouses the stream, so that the loop waits on one channel. Waiting on
 	// six would take several times as long.
@@ -82,7 +87,7 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 	// The stream is closed by then, and receive cannot change anything.
 	received := make(chan error, 1)
 	go func() {
-		received <- s.receive(rpc, stream)
+		received <- s.receive(rpc, stream, relay)
 		stream.Rouse()
 	}()
 	interval := s.opts.ProgressInterval
@@ -110,9 +115,6 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 			stream.NotifyProgress()
 		}
 		if end := streamEnded(ctx, received, stream.Done()); end != nil {
-			if errors.Is(context.Cause(ctx), relay.ErrRerouted) {
-				s.sendLastProgress(rpc, stream)
-			}
 			return end
 		}
 		if !ok {
@@ -121,17 +123,20 @@ func (s *watchServer) Watch(rpc pb.Watch_WatchServer) error {
 	}
 }
 
-// sendLastProgress tells the client how far its watchers have come. A watcher of a quiet key would
-// otherwise resume at its last event, which may be compacted.
-func (s *watchServer) sendLastProgress(rpc pb.Watch_WatchServer, stream *watch.Stream) {
-	if !stream.RequestProgress() {
-		return
+// startRelay returns nil for a stream that is never relayed.
+func (s *watchServer) startRelay(ctx context.Context, stream *watch.Stream) (relay *watchRelay, stop func()) {
+	if s.opts.Relay != nil {
+		relay = s.opts.Relay(ctx, stream)
 	}
-	for {
-		resp, ok := stream.Pop()
-		if !ok || s.send(rpc, resp) != nil || resp.WatchID == watch.NoWatch && !resp.Created {
-			return
-		}
+	if relay == nil {
+		return nil, func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { relay.run(ctx) })
+	return relay, func() {
+		cancel()
+		running.Wait()
 	}
 }
 
@@ -167,7 +172,7 @@ func streamError(ctx context.Context, err error) error {
 // receive handles the client's requests until the stream fails. A client that has
 // closed only its sending side still receives: then receive waits for the end of the
 // stream.
-func (s *watchServer) receive(rpc pb.Watch_WatchServer, stream *watch.Stream) error {
+func (s *watchServer) receive(rpc pb.Watch_WatchServer, stream *watch.Stream, relay *watchRelay) error {
 	ctx := rpc.Context()
 	for {
 		req, err := rpc.Recv()
@@ -185,23 +190,24 @@ func (s *watchServer) receive(rpc pb.Watch_WatchServer, stream *watch.Stream) er
 		switch r := req.RequestUnion.(type) {
 		case *pb.WatchRequest_CreateRequest:
 			if r.CreateRequest != nil {
-				s.create(ctx, stream, r.CreateRequest)
+				s.create(ctx, stream, relay, r.CreateRequest)
 			}
 		case *pb.WatchRequest_CancelRequest:
 			if r.CancelRequest != nil {
 				stream.Cancel(r.CancelRequest.WatchId)
 			}
 		case *pb.WatchRequest_ProgressRequest:
-			if r.ProgressRequest != nil {
+			if r.ProgressRequest != nil && !relay.takesProgress() {
 				stream.RequestProgress()
 			}
 		default:
 			// An unknown request is ignored, as in etcd.
 		}
+		relay.noteRequest()
 	}
 }
 
-func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.WatchCreateRequest) {
+func (s *watchServer) create(ctx context.Context, stream *watch.Stream, relay *watchRelay, r *pb.WatchCreateRequest) {
 	ctx, span := traceRequest(ctx, r)
 	defer span.End()
 	if r.StartRevision < 0 {
@@ -212,9 +218,17 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		r = proto.CloneOf(r) // the request belongs to the caller
 		r.Key = []byte{0}
 	}
+	leader := relay.vet(ctx, r)
+	if leader.refusal != "" {
+		stream.Refuse(leader.refusal)
+		return
+	}
 	var user string
 	var allowed func() error
-	if s.opts.MayWatch != nil {
+	if leader.allowed {
+		allowed = relay.deferCheck(ctx, r)
+	}
+	if s.opts.MayWatch != nil && allowed == nil {
 		var err error
 		if user, allowed, err = s.opts.MayWatch(ctx, r); err != nil {
 			if ctx.Err() == nil { // else the stream is ending, and the client may create the watcher again
@@ -233,9 +247,11 @@ func (s *watchServer) create(ctx context.Context, stream *watch.Stream, r *pb.Wa
 		PrevKV:         r.PrevKv,
 		Fragment:       r.Fragment,
 		ProgressNotify: r.ProgressNotify,
+		Current:        leader.current,
+		Oldest:         leader.compacted,
 	}
 	if s.opts.Oldest != nil {
-		req.Oldest = s.opts.Oldest(user)
+		req.Oldest = max(req.Oldest, s.opts.Oldest(user))
 	}
 	for _, f := range r.Filters {
 		switch f {

@@ -231,6 +231,7 @@ func pageOf(w *watcher, events []*mvccpb.Event, bytes int) *run {
 
 // deliver queues a page of the past. The caller holds h.mu, w is behind.
 func (h *Hub) deliver(w *watcher, r *run, next int64) {
+	r = r.filterFrom(0, w.next) // a Feed may have been faster
 	w.next = max(w.next, next)
 	if !r.empty() {
 		w.stream.queue.pushPage(w, r, max(h.published, r.last()))

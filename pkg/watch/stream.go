@@ -36,6 +36,9 @@ type Request struct {
 	// Oldest is a compact revision for this watcher alone. It is ignored if it is in the future.
 	Oldest int64
 
+	// Current is the newest revision, if the source has fallen behind: see [Feed].
+	Current int64
+
 	// Allowed returns why the client may not see the watcher's events, by the newest state
 	// of the source; nil means that it always may. It is called before each response with
 	// events and after [Hub.Recheck], from several goroutines. An error cancels the
@@ -208,7 +211,7 @@ func (s *Stream) create(req Request) error {
 	if s.closed {
 		return nil
 	}
-	now := max(current, h.published)
+	now := max(current, h.published, req.Current)
 	if req.Oldest <= now {
 		compacted = max(compacted, req.Oldest)
 	}

@@ -235,7 +235,7 @@ func TestStallFailsNothing(t *testing.T) {
 			c := startOnDisks(t, 3)
 			sick := c.pick(role)
 			u := newUser(t, "alone", sick)
-			quiet := newUser(t, "quiet", sick) // its watch would resume at a compacted revision
+			quiet := newUser(t, "quiet", sick) // its last event is compacted
 			work(t, 2, u)
 			resp, err := sick.client.Put(t.Context(), "other", "")
 			testaid.Must(t, err)

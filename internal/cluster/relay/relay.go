@@ -4,7 +4,9 @@
 //
 //	a write   goes to the leader as always, but its response does not wait until this node has applied it
 //	a read    goes to the leader, also if it is already waiting here
-//	a watch   ends with a status after which clients resume it, and new streams go to the leader
+//	a watch   stays here, and also gets its events from the leader
+//
+// A read that this node answers first waits for the writes that did not, as when the leader is gone.
 //
 // Sending clients away would not do. etcd's client never repeats a write that has reached a server, and a
 // kube-apiserver may have no other endpoint. Relaying fails no request, so a short stall can trigger it without harm.
@@ -28,6 +30,13 @@ type Switch struct {
 	route   atomic.Pointer[period[*grpc.ClientConn]]
 	excused atomic.Pointer[period[bool]]
 	state   atomic.Pointer[State]
+	debt    atomic.Pointer[debt] // nil if this node shows all writes that it has acknowledged
+}
+
+// debt is the newest revision that was acknowledged before this node had applied it.
+type debt struct {
+	revision int64
+	reach    func(context.Context, int64) error
 }
 
 // period is the time for which a value holds.
@@ -89,15 +98,53 @@ func (s *Switch) Try(ctx context.Context, attempt func(context.Context, Route) e
 // Await calls wait, which waits until this node has applied a write that the leader has answered.
 // It returns nil as soon as the node is excused from that.
 func (s *Switch) Await(ctx context.Context, wait func(context.Context) error) error {
+	_, err := s.await(ctx, wait)
+	return err
+}
+
+func (s *Switch) await(ctx context.Context, wait func(context.Context) error) (isExcused bool, _ error) {
 	excused := s.excused.Load()
 	if excused.value {
-		return nil
+		return true, nil
 	}
 	err := during(ctx, excused, func(ctx context.Context, _ func() bool) error { return wait(ctx) })
 	if errors.Is(err, ErrRerouted) {
-		return nil
+		return true, nil
+	}
+	return false, err
+}
+
+// Reach is Await for a write with a revision. If the node is excused, it leaves the call of reach to CatchUp.
+func (s *Switch) Reach(ctx context.Context, revision int64, reach func(context.Context, int64) error) error {
+	excused, err := s.await(ctx, func(ctx context.Context) error { return reach(ctx, revision) })
+	for excused {
+		old := s.debt.Load()
+		if old != nil && old.revision >= revision || s.debt.CompareAndSwap(old, &debt{revision, reach}) {
+			break
+		}
 	}
 	return err
+}
+
+// Owed returns the revision for which CatchUp would wait, or 0.
+func (s *Switch) Owed() int64 {
+	if d := s.debt.Load(); d != nil {
+		return d.revision
+	}
+	return 0
+}
+
+// CatchUp returns once this node shows the writes that Reach has not waited for.
+func (s *Switch) CatchUp(ctx context.Context) error {
+	d := s.debt.Load()
+	if d == nil {
+		return nil
+	}
+	if err := d.reach(ctx, d.revision); err != nil {
+		return err
+	}
+	s.debt.CompareAndSwap(d, nil)
+	return nil
 }
 
 func during[T comparable](ctx context.Context, p *period[T], call func(ctx context.Context, keep func() bool) error) error {
