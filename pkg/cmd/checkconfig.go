@@ -155,7 +155,8 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if own := driver.ImpliedPeerURL(c.Server.Host, &c.Server.Cluster); own != "" { // earlier releases need it
 		implied = append(implied, [2]string{"listen-peer-urls", own})
 	}
-	text, err := generated.Merge(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited), implied...)
+	inherited := generated.InheritedPath(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited))
+	text, err := generated.Merge(c.ConfigFile, inherited, implied...)
 	if err != nil {
 		return err
 	}

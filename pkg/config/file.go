@@ -59,7 +59,7 @@ func (c *Config) readFile(path string, fs *pflag.FlagSet, dataDir string) (map[s
 	if err != nil {
 		return nil, Usagef("%s", err)
 	}
-	inheritedPath := filepath.Join(cmp.Or(dataDir, own["data-dir"].text), layout.Inherited)
+	inheritedPath := generated.InheritedPath(c.ConfigFile, filepath.Join(cmp.Or(dataDir, own["data-dir"].text), layout.Inherited))
 	inherited, err := settings.Inherited(inheritedPath, content)
 	if err != nil {
 		return nil, Usagef("%s", err)

@@ -1,11 +1,15 @@
 package migrate
 
 import (
+	"fmt"
+	"path/filepath"
+
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cluster/join"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
@@ -15,6 +19,11 @@ func LetInherit(flags *cli.DataFlags, args, environ []string) {
 	c := flags.Config
 	if c.ConfigFile == "" || c.Server.DataDir == "" || !generated.Inherits(c.ConfigFile) {
 		return
+	}
+	// The server starts again after it has inherited, so the copy exists before the node joins.
+	if err := generated.CopyInherited(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited)); err != nil {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the backup settings that this node has taken over would be lost with its data directory: "+
+			"let the service write to the directory %s, and restart keelson (%v)", generated.CopyDir(c.ConfigFile), err))
 	}
 	service := &installed.Service{Args: args, Environ: environ}
 	m := &switchover.Machine{

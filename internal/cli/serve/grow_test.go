@@ -67,6 +67,10 @@ func TestGrow(t *testing.T) {
 		}
 	}
 	has("max-txn-ops: 321", "continuous-backup: "+at("backup"), "max-request-bytes: 3145728")
+	second.Signal(syscall.SIGTERM)
+	second.Ends()
+	testaid.Must(t, os.RemoveAll(at("b")))
+	has("max-txn-ops: 321", "continuous-backup: "+at("backup"))
 	configure("b", "max-txn-ops: 400")
 	has("max-txn-ops: 400")
 }

@@ -27,10 +27,21 @@ func (p *Plan) planFound() {
 		p.add(start, p.startFirst)
 		return
 	}
-	p.add("let this node take over the limits and backup settings of the cluster's first node", func(context.Context) error {
+	p.add("let this node take over the limits and backup settings of the cluster's first node", func(ctx context.Context) error {
+		if err := p.grantCopyDir(ctx); err != nil {
+			return err
+		}
 		return p.generate([][2]string{{generated.InheritKey, ""}})
 	})
 	p.add(start, p.start)
+}
+
+// grantCopyDir lets the service keep its inherited settings beside the configuration file.
+func (p *Plan) grantCopyDir(ctx context.Context) error {
+	if err := generated.MakeCopyDir(p.ConfigFile); err != nil {
+		return err
+	}
+	return p.ExecAll(ctx, []string{"chown", "-RH", p.User + ":", generated.CopyDir(p.ConfigFile)})
 }
 
 // startFirst finds another machine with data on which the command has run at the same moment.
@@ -116,7 +127,7 @@ func Inherit(m *switchover.Machine, peerURL string, shared map[string]string) (e
 	}
 	path := filepath.Join(m.DataDir, layout.Inherited)
 	stored, _ := generated.Read(m.ConfigFile) // the server has just read both files
-	before, _ := stored.Inherited(path, nil)
+	before, _ := stored.Inherited(generated.InheritedPath(m.ConfigFile, path), nil)
 	changed := slices.DeleteFunc(p.sharedSettings(), func(setting [2]string) bool {
 		_, isGenerated := stored[setting[0]]
 		_, isStored := before[setting[0]] // storing it again would restart the server forever

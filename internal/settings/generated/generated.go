@@ -157,16 +157,16 @@ func Merge(configFile, inherited string, implied ...[2]string) ([]byte, error) {
 
 // Set durably adds keys and values, which override the current content of configFile.
 func Set(configFile string, values [][2]string) error {
-	return SetIn(Path(configFile), configFile, values)
+	return set(Path(configFile), Path(configFile), configFile, values)
 }
 
-// SetIn is Set for the file at path, such as that of Inherited.
-func SetIn(path, configFile string, values [][2]string) error {
+// set stores at path the settings of the file from, with the values added.
+func set(from, path, configFile string, values [][2]string) error {
 	config, err := yamlfile.Read(configFile)
 	if err != nil {
 		return err
 	}
-	settings, err := read(path)
+	settings, err := read(from)
 	if err != nil {
 		return err
 	}
@@ -208,8 +208,12 @@ func (s Settings) save(path, configFile string) error {
 	if err != nil {
 		return err
 	}
+	return replace(path, append(fmt.Appendf(nil, header, filepath.Base(configFile)), text...))
+}
+
+func replace(path string, text []byte) error {
 	next := path + ".new"
-	if err := durable.Write(next, append(fmt.Appendf(nil, header, filepath.Base(configFile)), text...)); err != nil {
+	if err := durable.Write(next, text); err != nil {
 		return err
 	}
 	if err := os.Chmod(next, 0o644); err != nil { // for the service's user; secrets have their own files
