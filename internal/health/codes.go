@@ -463,8 +463,9 @@ var codeTable = []struct {
 			"Set up a backup to a bucket or another disk.", "backup.md#back-up-to-s3",
 		},
 		{
-			CodeProtection, problem, "A server lacks an encryption, retention or history setting that a server on the same data has had.",
-			"Restore the setting, or turn it off explicitly on every server.", "status.md#servers-with-different-settings",
+			CodeProtection, problem, "A server lacks an encryption, retention or history setting that a server on the same data has had, " +
+				"or would keep backups for a shorter time than another.",
+			"Give all servers the same setting, or turn it off explicitly on every server.", "status.md#servers-with-different-settings",
 		},
 		{
 			CodeBackup, problem, "A scheduled snapshot is missing, overdue or cannot be made.",

@@ -18,6 +18,9 @@ import (
 type Protection struct {
 	Has   []protection.Setting `json:"has,omitempty"`
 	Lacks []protection.Setting `json:"lacks,omitempty"` // although a server on the same data has had them
+
+	Keeps  protection.Retention `json:"keeps,omitzero"`
+	Others protection.Kept      `json:"others_keep,omitempty"` // by Node.RetentionKey, also for servers that are down
 }
 
 // Archive is the history of compacted versions.
@@ -48,9 +51,10 @@ type Storage struct {
 // settingsOnlyKey requests a report that costs nothing. Older releases send a full one.
 const settingsOnlyKey = "keelson-settings-only"
 
-// PeerProtection returns the settings of the other members that answer, and whether these form a majority with this one.
-func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting, majority bool) {
+// PeerProtection implements protection.Ask.
+func (p *Reporter) PeerProtection(ctx context.Context, before protection.Kept) (_ protection.Known, majority bool) {
 	peers := p.askSettings(ctx)
+	var all []protection.Setting
 	if seen := p.peersHad.Swap(nil); seen != nil {
 		all = *seen
 	}
@@ -60,12 +64,19 @@ func (p *Reporter) PeerProtection(ctx context.Context) (all []protection.Setting
 			continue
 		}
 		voters++
-		if peer.ID == p.Self.ID || peer.State != Down && peer.State != Unknown {
+		if peer.ID == p.Self.ID || peer.hasAnswered() {
 			heard++
 		}
 	}
-	return append(all, settingsOf(peers)...), heard > voters/2
+	others := retentionsOf(peers, before)
+	if len(peers) == 0 { // the members are not known yet
+		others = before
+	}
+	delete(others, p.Self.ID)
+	return protection.Known{Expected: append(all, settingsOf(peers)...), Others: others}, heard > voters/2
 }
+
+func (n *Node) hasAnswered() bool { return n.State != Down && n.State != Unknown }
 
 // askSettings returns all members. The others that answer in time have the facts that need no I/O.
 func (p *Reporter) askSettings(ctx context.Context) []Node {
@@ -112,6 +123,7 @@ func (r *Report) judgeProtection() {
 			}
 		}
 	}
+	r.judgeRetentions()
 }
 
 // hideLocations removes what a tenant must not learn.

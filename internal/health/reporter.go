@@ -84,9 +84,10 @@ type Reporter struct {
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
 	Refusal    func(peerURLs []string) error // of its certificates by others; may be nil
 	NextBackup func(after time.Time) time.Time
-	Describe   func(*Node)     // adds Protection, Archive and the backups' locations; may be nil
-	Progress   func() Progress // may be nil
-	Dirs       []string        // that hold its data; may be empty strings
+	Describe   func(*Node)        // adds Protection, Archive and the backups' locations; may be nil
+	Protection func() *Protection // does no I/O; may be nil
+	Progress   func() Progress    // may be nil
+	Dirs       []string           // that hold its data; may be empty strings
 
 	APIServers func() (seen []APIServer, justStarted bool) // may be nil
 
@@ -151,6 +152,9 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 	self := p.Self
 	if len(metadata.ValueFromIncomingContext(ctx, settingsOnlyKey)) > 0 {
 		p.addAPIServers(&self)
+		if p.Protection != nil {
+			self.Protection = p.Protection()
+		}
 		r.Nodes = []Node{self}
 		return &r, nil
 	}

@@ -72,6 +72,8 @@ var incidents = []incident{
 	{"etcd-restore", 2, (*actor).etcdRestore, canStartEmpty, calm},
 	{"drill", 3, (*actor).drill, canShare, calm},
 	{"second-site", 3, (*actor).secondSite, canShare, calm},
+	{"shorter-retention", 2, (*actor).shorterRetention, sharesRetention, calm},
+	{"restart-in-outage", 2, (*actor).restartInOutage, backsUpToBoth, calm},
 	{"quiet-spell", 1, (*actor).quietSpell, expiresSoon, calm},
 	{"purge", 2, (*actor).purgedSecret, isTidy, calm},
 	{"restore-purged", 2, (*actor).restorePurged, canStartEmpty, calm},
@@ -295,9 +297,6 @@ func (a *actor) toleratedLoss() {
 func (a *actor) destroy(all []*machine) {
 	a.destroyed += len(all)
 	a.powerOff(all...)
-	if !a.site.templated && slices.ContainsFunc(all, a.lacksSettings) {
-		a.note("inherited settings are lost")
-	}
 }
 
 func (a *actor) loseDisks(all ...*machine) {

@@ -111,6 +111,9 @@ type Options struct {
 	// they must stay; else an empty text.
 	Doubt func() string
 
+	// Others, if set, returns the retentions of the other processes. A backup stays if any of them keeps it.
+	Others func() []Retention
+
 	// Origin, if set, protects the backups of data that the server has lost.
 	Origin *Origin
 

@@ -145,6 +145,12 @@ func (b *Backups) expire(ctx context.Context, newest inventory.Snapshot) (remove
 		return 0
 	}
 	old, ahead := b.opt.Retention.expired(found, newest, b.stamps)
+	if len(old) > 0 && b.opt.Others != nil {
+		for _, other := range b.opt.Others() {
+			expired, _ := other.expired(found, newest, b.stamps)
+			old = old[:min(len(old), len(expired))] // both begin with the oldest
+		}
+	}
 	b.opt.Metrics.ahead.Set(float64(len(ahead)))
 	if len(ahead) > 0 {
 		b.log.WithFields(logrus.Fields{"backups": len(ahead), "newest": ahead[len(ahead)-1].String(), "revision": newest.Revision}).

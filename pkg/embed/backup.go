@@ -37,6 +37,9 @@ func (s *settings) resolveBackup() (err error) {
 		Config: s.Backup, Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place, Cluster: s.Cluster,
 		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection, Host: s.Host,
 	})
+	if err == nil {
+		s.protection.Keeps = s.backups.Keeps()
+	}
 	return err
 }
 

@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"path/filepath"
 	"slices"
 
@@ -57,7 +58,7 @@ func (s *Server) protectionRecord() protection.Record {
 	if s.reporter.Roster == nil || blobs == nil {
 		return nil
 	}
-	return protection.InDatabase(blobs, func() (now struct {
+	return protection.InDatabase(blobs, s.reporter.Self.RetentionKey(), func() (now struct {
 		id            string
 		others, leads bool
 	}) {
@@ -65,6 +66,29 @@ func (s *Server) protectionRecord() protection.Record {
 		now.leads, _ = s.backend.newest().data.Leads()
 		return now
 	})
+}
+
+// forgetStoppedServers ends the retentions of a shared database's servers that do not run. A cluster knows its members.
+func (s *Server) forgetStoppedServers(ctx context.Context) {
+	blobs := s.set.place.History()
+	if s.reporter.Roster == nil || blobs == nil || len(s.set.protection.Others()) == 0 {
+		return
+	}
+	running, err := s.reporter.Running(ctx)
+	if err == nil {
+		err = protection.Forget(ctx, blobs, running)
+	}
+	if err == nil {
+		_, err = s.set.protection.Refresh()
+	}
+	if err != nil {
+		s.set.Logger.WithError(err).Warn("the retentions of stopped servers still apply: run keelson status --acknowledge again")
+	}
+}
+
+func (s *Server) reportProtection() *health.Protection {
+	m := s.set.protection
+	return &health.Protection{Has: m.Has, Lacks: m.Lacking(), Keeps: m.Keeps, Others: m.Others()}
 }
 
 // lockoutRisk is empty unless someone prepares to turn authentication on.
@@ -81,7 +105,7 @@ func (s *Server) lockoutRisk() string {
 
 // describeProtection adds the facts that no metric has.
 func (s *Server) describeProtection(n *health.Node) {
-	n.Protection = &health.Protection{Has: s.set.protection.Has, Lacks: s.set.protection.Lacking()}
+	n.Protection = s.reportProtection()
 	s.describeSpace(n)
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.LockedOut = s.api.LocksOutAPIServer()

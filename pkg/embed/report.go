@@ -35,10 +35,11 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	p.Acknowledge = func(ctx context.Context) {
 		s.set.backups.Acknowledge(ctx)
 		s.disarmStaleAlarms(ctx)
+		s.forgetStoppedServers(ctx)
 		s.CheckHealth()
 	}
 	p.APIServers = func() ([]health.APIServer, bool) { return s.api.APIServers() } // s.api is set later
-	p.Self.Protection = &health.Protection{Has: s.set.protection.Has}
+	p.Protection = s.reportProtection
 	if s.set.place.Directory() == "" {
 		p.Datastore, _, _ = strings.Cut(strings.Replace(strings.ToLower(s.set.place.String()), "postgresql", "postgres", 1), ":")
 	}

@@ -77,7 +77,11 @@ func (s *Shipper) expired(b *Backup) []string {
 	if s.KeepAll != nil && s.KeepAll() {
 		return b.expired(s.Now(), math.MaxInt64)
 	}
-	return slices.DeleteFunc(b.expired(s.Now(), s.Retention), func(name string) bool {
+	names := b.expired(s.Now(), s.Retention)
+	if len(names) > 0 && s.Longest != nil {
+		names = b.expired(s.Now(), max(s.Retention, s.Longest()))
+	}
+	return slices.DeleteFunc(names, func(name string) bool {
 		var timeline int64
 		prefix, _, _ := strings.Cut(name, "-")
 		return s.Held != nil && scan(prefix, objectPrefix, &timeline) && s.Held(timeline)

@@ -20,6 +20,19 @@ func TestKeepAll(t *testing.T) {
 	}
 }
 
+func TestLongestRetentionApplies(t *testing.T) {
+	now, sizes := time.Now(), map[string]int64{fmt.Sprintf(timelineName, 1): 1}
+	for day := range 5 {
+		sizes[fullCopy{timeline: 1, position: int64(day), time: now.AddDate(0, 0, day-4).Unix()}.name()] = 1
+	}
+	for other, want := range map[time.Duration]int{0: 3, time.Minute: 3, 60 * time.Hour: 1, 200 * time.Hour: 0} {
+		s := &Shipper{Options: Options{Retention: time.Hour, Now: time.Now, Longest: func() time.Duration { return other }}}
+		if got := s.expired(&Backup{listing: parseListing(sizes)}); len(got) != want {
+			t.Errorf("beside a retention of %v: %q expire, want %d", other, got, want)
+		}
+	}
+}
+
 func TestHeldTimeline(t *testing.T) {
 	now, sizes := time.Now(), map[string]int64{}
 	for day := range 5 {

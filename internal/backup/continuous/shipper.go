@@ -83,6 +83,9 @@ type Options struct {
 	// Replaced, if set, is called before restored data begins a timeline after last.
 	Replaced func(ctx context.Context, last Timeline)
 
+	// Longest, if set, returns the longest Retention of the other servers. It may ask them.
+	Longest func() time.Duration
+
 	KeepAll func() bool               // if set and true, nothing expires
 	Held    func(timeline int64) bool // the same for one timeline
 

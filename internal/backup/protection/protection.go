@@ -1,8 +1,8 @@
 // Package protection remembers which backup, encryption and history settings the servers that share
 // data have had. A server that lacks one then knows it, even while the others are down.
 //
-// Only the names of the settings are kept. A server cannot adopt another's values, because paths,
-// keys and credentials belong to a machine.
+// Of most settings only the name is kept. A server cannot adopt another's value, because paths, keys and
+// credentials belong to a machine. The exception is each server's Retention: a backup expires only if all agree.
 package protection
 
 import (
@@ -32,6 +32,9 @@ const (
 	Encryption          Setting = "backup-encrypt-to"
 	History             Setting = "history-retention"
 )
+
+// encrypted is stored like a setting, by a server that has had Encryption itself.
+const encrypted Setting = "has-encrypted"
 
 // None is the value with which an operator gives up a protection.
 const None = "none"
@@ -64,10 +67,14 @@ func (s Setting) Explain(server string) (problem, next string) {
 type Own struct {
 	Has    []Setting
 	Waived []Setting // explicitly turned off, or set to the default
+	Keeps  Retention
 }
 
-func (o Own) has(s Setting) bool    { return slices.Contains(o.Has, s) }
-func (o Own) waives(s Setting) bool { return slices.Contains(o.Waived, s) }
+func (o Own) has(s Setting) bool { return slices.Contains(o.Has, s) }
+
+func (o Own) waives(s Setting) bool {
+	return slices.Contains(o.Waived, s) || s == encrypted && o.waives(Encryption)
+}
 
 // lacks returns those of the expected settings that the server should have, but does not.
 func (o Own) lacks(expected []Setting) []Setting {
@@ -77,9 +84,15 @@ func (o Own) lacks(expected []Setting) []Setting {
 	})
 }
 
-// Record exchanges settings with the other servers, and returns all that are expected. After an
+// Known is what a server knows of those that share its data.
+type Known struct {
+	Expected []Setting
+	Others   Kept // never changed once it is returned
+}
+
+// Record exchanges settings with the other servers. Unless fresh is set, it may repeat a recent answer. After an
 // error it returns what it knew before. The error is ErrUnknown if the others' settings could not be read.
-type Record func(ctx context.Context, own Own) ([]Setting, error)
+type Record func(ctx context.Context, own Own, fresh bool) (Known, error)
 
 // The errors of Monitor.Check.
 var (
@@ -99,9 +112,12 @@ type Monitor struct {
 	log     *logrus.Entry
 	tried   chan struct{} // closed after the first comparison, which also records this server's settings
 	known   chan struct{} // closed once the others' settings have been read
+	ended   chan struct{} // closed when Run returns
+	again   chan func()   // asks for a fresh comparison, and is called after it
 	Missing *prometheus.GaugeVec
 
 	mu      sync.Mutex
+	last    Known     // mu
 	lacking []Setting // mu
 	unknown error     // mu; why known is still open
 }
@@ -111,7 +127,8 @@ func NewMonitor(own Own, log *logrus.Entry) *Monitor {
 	m := &Monitor{Own: own, log: log, unknown: ErrUnknown, tried: make(chan struct{}), known: make(chan struct{}), Missing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "keelson_protection_missing", Help: "1 if this server lacks a backup, encryption or history setting that a server on the same data has had.",
 	}, []string{"setting"})}
-	m.update(nil)
+	m.ended, m.again = make(chan struct{}), make(chan func())
+	m.update(Known{})
 	return m
 }
 
@@ -120,17 +137,19 @@ func (m *Monitor) Run(ctx context.Context, record Record) {
 	known := sync.OnceFunc(func() { close(m.known) })
 	tried := sync.OnceFunc(func() { close(m.tried) })
 	defer tried()
+	defer close(m.ended)
 	if record == nil {
 		known()
 		return
 	}
 	var limit jobs.Limiter
+	var asked func()
 	backoff := jobs.Backoff{First: firstPause, Last: interval}
 	for pause := backoff.First; ; pause = backoff.After(pause) {
 		bounded, cancel := context.WithTimeout(ctx, timeout)
-		expected, err := record(bounded, m.Own)
+		found, err := record(bounded, m.Own, asked != nil)
 		cancel()
-		m.update(m.lacks(expected))
+		m.update(found)
 		if errors.Is(err, ErrUnknown) {
 			m.mu.Lock()
 			m.unknown = err
@@ -140,19 +159,27 @@ func (m *Monitor) Run(ctx context.Context, record Record) {
 			pause = interval
 		}
 		tried()
+		if asked != nil {
+			asked()
+			asked = nil
+		}
 		if errors.Is(err, errSettled) {
 			return
 		}
 		if err != nil && pause == interval && ctx.Err() == nil && limit.Allow("", time.Hour) {
 			m.log.WithError(err).Info("cannot compare the backup and history settings with those of other servers; trying again")
 		}
-		if !jobs.Sleep(ctx, pause) {
+		select {
+		case <-time.After(pause):
+		case asked = <-m.again:
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (m *Monitor) update(lacking []Setting) {
+func (m *Monitor) update(found Known) {
+	lacking := m.lacks(found.Expected)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for s := range settings {
@@ -164,7 +191,7 @@ func (m *Monitor) update(lacking []Setting) {
 			m.log.Warn(problem + " " + next)
 		}
 	}
-	m.lacking = lacking
+	m.last, m.lacking = found, lacking
 }
 
 // Check returns nil only if the server is known not to lack s, and otherwise ErrLacking or ErrUnknown.
@@ -197,6 +224,44 @@ func (m *Monitor) Check(ctx context.Context, s Setting) error {
 
 // MayLack reports whether Check fails.
 func (m *Monitor) MayLack(s Setting) bool { return m.Check(context.Background(), s) != nil }
+
+// Refresh compares the settings now, and returns the retentions of the other servers. It is for the moment before a
+// deletion: a server that has just returned may not have heard of a longer retention yet. The error is ErrUnknown.
+func (m *Monitor) Refresh() (Kept, error) {
+	if m == nil {
+		return nil, nil
+	}
+	done := make(chan struct{})
+	select {
+	case m.again <- func() { close(done) }:
+		<-done
+	case <-m.ended:
+	}
+	select {
+	case <-m.known:
+		return m.Others(), nil
+	default:
+		return nil, ErrUnknown
+	}
+}
+
+// Others returns the retentions of the other servers, as last compared.
+func (m *Monitor) Others() Kept {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.last.Others
+}
+
+// HasEncrypted reports whether this server has encrypted backups before, and has not given that up explicitly.
+func (m *Monitor) HasEncrypted() bool {
+	if m == nil {
+		return false
+	}
+	<-m.tried
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Contains(m.last.Expected, encrypted)
+}
 
 // Lacking returns the settings that the server is known to lack.
 func (m *Monitor) Lacking() []Setting {

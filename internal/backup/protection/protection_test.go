@@ -52,11 +52,11 @@ func TestUnreadDatabaseIsUnknown(t *testing.T) {
 	for stored, want := range map[Setting]error{Encryption: ErrLacking, History: nil} {
 		synctest.Test(t, func(t *testing.T) {
 			db := &database{names: map[string]int64{BlobPrefix + string(stored): 1}}
-			record := func() Record { return InDatabase(db, func() bool { return true }) }
+			record := func() Record { return InDatabase(db, "self", func() bool { return true }) }
 			m := monitor(t, record())
 			expect(t, m, ErrUnknown)
 			expect(t, m, errRefused)
-			if !m.MayLack(ContinuousRetention) {
+			if _, err := m.Refresh(); !errors.Is(err, ErrUnknown) || !m.MayLack(ContinuousRetention) {
 				t.Error("backups expire, although another server may keep them for longer")
 			}
 			expect(t, monitor(t, record(), Encryption), nil)
@@ -75,11 +75,11 @@ func TestSilentPeersAreUnknown(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "peers")
 			var up atomic.Bool
-			ask := func(context.Context) ([]Setting, bool) {
+			ask := func(context.Context, Kept) (Known, bool) {
 				if !up.Load() {
-					return nil, false
+					return Known{}, false
 				}
-				return []Setting{reported}, true
+				return Known{Expected: []Setting{reported}}, true
 			}
 			m := monitor(t, OfPeers(file, ask), History) // the waiver leaves the file empty
 			expect(t, m, ErrUnknown)
@@ -97,9 +97,9 @@ func TestSilentPeersAreUnknown(t *testing.T) {
 func TestCheckWaitsForOwnRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var recorded atomic.Bool
-		m := monitor(t, func(ctx context.Context, _ Own) ([]Setting, error) {
+		m := monitor(t, func(ctx context.Context, _ Own, _ bool) (Known, error) {
 			recorded.Store(jobs.Sleep(ctx, time.Second))
-			return nil, nil
+			return Known{}, nil
 		}, Encryption)
 		expect(t, m, nil)
 		if !recorded.Load() {

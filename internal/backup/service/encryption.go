@@ -134,6 +134,7 @@ const (
 type location struct {
 	store    objstore.Store // only listed and read, which is safe for concurrent use
 	found    atomic.Int32
+	skipped  atomic.Bool // it was away, and uploads to the other location have begun without its check
 	checking singleflight.Group
 }
 
@@ -184,10 +185,16 @@ func hasEncrypted(ctx context.Context, in objstore.Store) (bool, error) {
 // backup locations by flag, and is empty if the server encrypts.
 type plainGuard map[string]*location
 
+// past is what a server knows of its encryption without looking at a location.
+type past struct {
+	waived    bool // --backup-encrypt-to=none
+	encrypted bool // it has had a key
+}
+
 // refusePlain returns an error if an upload to the location of the flag target must wait. If sure
 // is false, a location has denied the check, as with write-only credentials: repeat it for each upload.
-// Such uploads need waived, which is --backup-encrypt-to=none.
-func (g plainGuard) refusePlain(ctx context.Context, target string, waived bool) (sure bool, failed error) {
+// Such uploads need the waiver. An outage of the other location counts only if the server has encrypted before.
+func (g plainGuard) refusePlain(ctx context.Context, target string, known past) (sure bool, failed error) {
 	sure = true
 	for flag, l := range g {
 		check := l.checkBriefly
@@ -196,10 +203,12 @@ func (g plainGuard) refusePlain(ctx context.Context, target string, waived bool)
 		}
 		switch err := check(ctx); {
 		case l.found.Load() == foundEncrypted:
-			return false, fmt.Errorf("%w: set --backup-encrypt-to, or set %s to an empty location to back up unencrypted", continuous.ErrEncrypted, flag)
-		case err == nil, flag != target && l.found.Load() == foundPlain: // an outage of one location must not stop the other
-		case objstore.IsDenied(err) && waived:
+			return false, errEncryptedIn(flag)
+		case err == nil, flag != target && l.found.Load() == foundPlain:
+		case objstore.IsDenied(err) && known.waived:
 			sure = false
+		case flag != target && !known.encrypted:
+			l.skipped.Store(true)
 		case objstore.IsDenied(err):
 			failed = fmt.Errorf("unencrypted uploads wait, because %s may have encrypted backups: allow listing and reading it, "+
 				"or set --backup-encrypt-to to a key, or to none to back up unencrypted: %w", flag, err)
@@ -210,8 +219,32 @@ func (g plainGuard) refusePlain(ctx context.Context, target string, waived bool)
 	return sure && failed == nil, failed
 }
 
+func errEncryptedIn(flag string) error {
+	return fmt.Errorf("%w: set --backup-encrypt-to, or set %s to an empty location to back up unencrypted", continuous.ErrEncrypted, flag)
+}
+
+// recheck makes up for a skipped check of a location that answers again.
+func (g plainGuard) recheck(ctx context.Context, in objstore.Store) {
+	for _, l := range g {
+		if l.store == in && l.skipped.Load() && l.found.Load() == unchecked {
+			_ = l.check(ctx) // the next round repeats a failure
+		}
+	}
+}
+
+// refuseLate stops the uploads that have begun while a location with encrypted backups was away.
+func (g plainGuard) refuseLate() error {
+	for flag, l := range g {
+		if l.skipped.Load() && l.found.Load() == foundEncrypted {
+			return errEncryptedIn(flag)
+		}
+	}
+	return nil
+}
+
 func (s *Service) refusePlain(ctx context.Context, target string) (sure bool, err error) {
-	return s.guard.refusePlain(ctx, target, s.Protection != nil && slices.Contains(s.Protection.Waived, protection.Encryption))
+	waived := s.Protection != nil && slices.Contains(s.Protection.Waived, protection.Encryption)
+	return s.guard.refusePlain(ctx, target, past{waived, s.Protection.HasEncrypted()})
 }
 
 // checkPeers refuses unencrypted uploads unless the other servers are known not to encrypt: their
@@ -224,5 +257,5 @@ func (s *Service) checkPeers(ctx context.Context) error {
 	case err != nil:
 		return advice.Hint(fmt.Errorf("unencrypted uploads wait, because %w", err), hint)
 	}
-	return nil
+	return s.guard.refuseLate()
 }

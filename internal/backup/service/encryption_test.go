@@ -45,8 +45,30 @@ func TestFailedCheckForEncryption(t *testing.T) {
 		{listing{err: fs.ErrPermission}, snapshotDirFlag, false, continuous.ErrEncrypted},
 	} {
 		l.store = step.answer
-		if sure, err := guard.refusePlain(t.Context(), step.target, true); sure != step.sure || !errors.Is(err, step.want) {
+		sure, err := guard.refusePlain(t.Context(), step.target, past{waived: true, encrypted: true})
+		if sure != step.sure || !errors.Is(err, step.want) {
 			t.Errorf("step %d: got %t, %v", i, sure, err)
+		}
+	}
+}
+
+// TestLocationThatIsAway: a server that has never encrypted continues with the other one, until it sees encrypted backups.
+func TestLocationThatIsAway(t *testing.T) {
+	for away, target := range map[string]string{snapshotDirFlag: continuousFlag, continuousFlag: snapshotDirFlag} {
+		for _, cause := range []error{errors.New("outage"), fs.ErrPermission} {
+			back := &listing{err: cause}
+			guard := plainGuard{away: {store: back}, target: {store: listing{}}}
+			if _, err := guard.refusePlain(t.Context(), target, past{encrypted: true}); !errors.Is(err, cause) {
+				t.Errorf("%s, after the key was lost: %v", target, err)
+			}
+			if sure, err := guard.refusePlain(t.Context(), target, past{}); !sure || err != nil || guard.refuseLate() != nil {
+				t.Errorf("%s: got %t, %v", target, sure, err)
+			}
+			*back = listing{names: []string{encryptedSnapshot}}
+			guard.recheck(t.Context(), back)
+			if err := guard.refuseLate(); !errors.Is(err, continuous.ErrEncrypted) {
+				t.Errorf("%s, once the other location shows encrypted backups: %v", target, err)
+			}
 		}
 	}
 }
@@ -69,7 +91,7 @@ func TestHiddenLocationIsNotPlain(t *testing.T) {
 			t.Fatal(err)
 		}
 		guard := plainGuard{snapshotDirFlag: {store: s3}}
-		if _, err := guard.refusePlain(t.Context(), snapshotDirFlag, false); (err != nil) != hidden {
+		if _, err := guard.refusePlain(t.Context(), snapshotDirFlag, past{}); (err != nil) != hidden {
 			t.Errorf("%s: %v", url, err)
 		}
 	}

@@ -115,6 +115,7 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 			continue
 		}
 		failures = 0
+		s.guard.recheck(ctx, in)
 		if in == s.snapshotStore {
 			c, own := s.keeper.Catalog()
 			first = cmp.Or(first, &c.Inventory)
@@ -205,7 +206,15 @@ func (s *Service) expireEarlier(ctx context.Context) (removed int, _ error) {
 		return 0, err
 	}
 	c, own := s.keeper.Catalog()
-	for _, old := range c.Expired(own, s.retention.Count, s.retention.Age, time.Now()) {
+	expired := c.Expired(own, s.retention.Count, s.retention.Age, time.Now())
+	if len(expired) == 0 {
+		return 0, nil
+	}
+	for _, other := range s.otherRetentions() {
+		agreed := c.Expired(own, other.Count, other.Age, time.Now())
+		expired = slices.DeleteFunc(expired, func(old inventory.Snapshot) bool { return !slices.Contains(agreed, old) })
+	}
+	for _, old := range expired {
 		if err := s.snapshotStore.Remove(ctx, c.Inventory.File(old)); err != nil {
 			return removed, err
 		}

@@ -66,6 +66,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Discarded:   s.discarded,
 		RefusePlain: func(ctx context.Context) (bool, error) { return s.refusePlain(ctx, continuousFlag) },
 		CheckPeers:  s.checkPeers,
+		Longest:     s.longestContinuous,
 		KeepAll:     func() bool { return s.Protection.MayLack(protection.ContinuousRetention) },
 		Host:        s.Host, Session: s.session, Patience: continuous.Patience(s.logStore),
 	}

@@ -48,6 +48,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Standby:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
 		Turn:     s.server.SnapshotTurn,
 		Doubt:    s.retentionHold,
+		Others:   s.otherRetentions,
 		Origin:   s.origin(),
 		FileName: place.stored,
 		Metrics:  backup.NewMetrics(s.snapshotMetrics),

@@ -67,11 +67,13 @@ func TestHungLocationDoesNotStopTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hung := &location{store: hungPlace{until: t.Context().Done()}}
 		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {store: backup.Directory(t.TempDir())}}
-		if _, err := g.refusePlain(t.Context(), continuousFlag, false); !errors.Is(err, errNoAnswer) {
+		if _, err := g.refusePlain(t.Context(), continuousFlag, past{encrypted: true}); !errors.Is(err, errNoAnswer) {
 			t.Errorf("while it may have encrypted backups: %v", err)
 		}
+		_, err := g.refusePlain(t.Context(), continuousFlag, past{})
+		testaid.Must(t, err)
 		hung.found.Store(foundPlain)
-		_, err := g.refusePlain(t.Context(), continuousFlag, false)
+		_, err = g.refusePlain(t.Context(), continuousFlag, past{encrypted: true})
 		testaid.Must(t, err)
 	})
 }

@@ -1,7 +1,10 @@
 package status_test
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -9,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
@@ -57,6 +61,87 @@ func TestDatabaseRemembersProtection(t *testing.T) {
 			b.Says("old backups are not removed")
 			b.Restart(t, store, often, "--snapshot-dir="+dir, "--snapshot-retention=7")
 			clitest.Settles(t, clitest.ExitOK, b.Status, clitest.AllWell)
+		})
+	}
+}
+
+// awaitSnapshots returns once dir has exactly count snapshots. It keeps writing, since unchanged data may get none.
+func awaitSnapshots(t *testing.T, dir string, count int, endpoint string) {
+	t.Helper()
+	client := clitest.Connect(t, endpoint)
+	testaid.Eventually(t, fmt.Sprint("there are ", count, " snapshots"), func() bool {
+		_, _ = client.Put(t.Context(), "k", "v") // the next attempt repeats it
+		found, _ := filepath.Glob(dir + "/keelson-*.db")
+		return len(found) == count
+	})
+}
+
+func TestRetentionOfRemovedNodeEnds(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	c, dir := newPair(t, "unix"), t.TempDir()
+	often, shared := "--snapshot-schedule=@every 1s", "--snapshot-dir="+dir
+	c.start("a", often, shared, "--snapshot-retention=1")
+	c.start("b", often, shared, "--snapshot-retention=4")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "a keeps 1 snapshot, but b keeps 4 snapshots", "the same --snapshot-retention")
+	endpoint := strings.TrimPrefix(c.at("a"), " --endpoints=")
+	awaitSnapshots(t, dir, 4, endpoint)
+	clitest.Settles(t, clitest.ExitOK, "member remove b"+c.at("a"))
+	awaitSnapshots(t, dir, 1, endpoint)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"))
+}
+
+func TestDatabaseRemembersRetention(t *testing.T) {
+	t.Parallel()
+	store, dir := "--datastore="+pgtest.ForTest(t).URL("postgres"), t.TempDir()
+	keeping := func(count string) []string {
+		return []string{store, "--snapshot-schedule=@every 1s", "--snapshot-dir=" + dir, "--snapshot-retention=" + count}
+	}
+	a, b := clitest.NewServer(t, keeping("4")...), clitest.NewServer(t, keeping("1")...)
+	clitest.Settles(t, clitest.ExitFailed, b.Status, "keeps 1 snapshot, but", "keeps 4 snapshots")
+	clitest.Settles(t, clitest.ExitFailed, b.Status+" --acknowledge", "keeps 4 snapshots") // a runs
+	a.Stop(syscall.SIGTERM)
+	b.Restart(t, keeping("2")...)
+	awaitSnapshots(t, dir, 4, b.Endpoint)
+	clitest.Settles(t, clitest.ExitOK, b.Status, "is stopped, but its --snapshot-retention still applies", "keelson status --acknowledge")
+	clitest.Settles(t, clitest.ExitOK, b.Status+" --acknowledge", "~still applies")
+	awaitSnapshots(t, dir, 2, b.Endpoint)
+	b.Restart(t, keeping("1")...)
+	awaitSnapshots(t, dir, 1, b.Endpoint)
+}
+
+// TestLocationAwayAtStart has a link to itself in place of one location, as when a share fails.
+func TestLocationAwayAtStart(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	key, err := age.GenerateX25519Identity()
+	testaid.Must(t, err)
+	encrypt := "--backup-encrypt-to=" + key.Recipient().String()
+	for _, c := range []struct{ healthy, away, file string }{
+		{"--continuous-backup=", "--snapshot-dir=", "/t*-full-*"},
+		{"--snapshot-dir=", "--continuous-backup=", "/keelson-*.db*"},
+	} {
+		t.Run(c.healthy, func(t *testing.T) {
+			t.Parallel()
+			w, loop := clitest.NewServer(t), filepath.Join(t.TempDir(), "loop")
+			testaid.Must(t, os.Symlink(loop, loop))
+			restart := func(more ...string) (hasBackup func() bool) {
+				dir := t.TempDir()
+				w.Restart(t, append(more, "--snapshot-schedule=@every 1s", c.healthy+dir, c.away+loop)...)
+				testaid.Must(t, clitest.ErrOf(clitest.Connect(t, w.Endpoint).Put(t.Context(), "k", "v")))
+				return func() bool {
+					found, _ := filepath.Glob(dir + c.file)
+					return found != nil
+				}
+			}
+			testaid.Eventually(t, "there is a plain backup", restart())
+			testaid.Eventually(t, "there is an encrypted backup", restart(encrypt))
+			hasBackup := restart() // the key is forgotten
+			w.Says("unencrypted uploads wait until " + strings.TrimSuffix(c.away, "="))
+			if hasBackup() {
+				t.Error("there is a plain backup")
+			}
+			w.Stop(syscall.SIGTERM)
 		})
 	}
 }

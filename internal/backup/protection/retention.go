@@ -1,0 +1,97 @@
+package protection
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/base/units"
+)
+
+// All is the Count of a server that deletes no snapshot.
+const All = math.MaxInt32
+
+// Retention says how long one server keeps backups. A field is 0 if the server has no such backup or limit.
+// It travels between releases as JSON.
+type Retention struct {
+	Count      int           `json:"snapshots,omitempty"`
+	Age        time.Duration `json:"snapshot_age_ns,omitempty"`
+	Every      time.Duration `json:"snapshot_every_ns,omitempty"` // the longest gap in the schedule
+	Continuous time.Duration `json:"continuous_ns,omitempty"`
+}
+
+// Or returns a retention that keeps whatever r or o keeps.
+func (r Retention) Or(o Retention) Retention {
+	return Retention{max(r.Count, o.Count), max(r.Age, o.Age), max(r.Every, o.Every), max(r.Continuous, o.Continuous)}
+}
+
+// AgeFor returns how old the snapshots are that r keeps in any case, for a server with the retention own.
+// If that server makes snapshots more often, the same count would reach back less far.
+func (r Retention) AgeFor(own Retention) time.Duration {
+	if own.Every == 0 || r.Every < own.Every+own.Every/2 { // daylight saving time stretches a gap a little
+		return r.Age
+	}
+	count := min(time.Duration(r.Count), math.MaxInt64/r.Every)
+	return max(r.Age, count*r.Every)
+}
+
+// Exceeds returns the settings by which r keeps backups that own would delete.
+func (r Retention) Exceeds(own Retention) (by []Setting) {
+	deletesSnapshots := own.Count != All && (own.Count > 0 || own.Age > 0)
+	switch {
+	case !deletesSnapshots:
+	case r.Count > own.Count || r.Age > own.Age:
+		by = append(by, SnapshotRetention)
+	case r.AgeFor(own) > own.Age:
+		by = append(by, Snapshots)
+	}
+	if own.Continuous > 0 && r.Continuous > own.Continuous {
+		by = append(by, ContinuousRetention)
+	}
+	return by
+}
+
+// Describe completes a sentence about a server with what a setting of Exceeds makes it do.
+func (r Retention) Describe(s Setting) string {
+	switch {
+	case s == Snapshots:
+		return "makes a snapshot every " + units.Span(r.Every)
+	case s == ContinuousRetention:
+		return "keeps the continuous backup for " + units.Span(r.Continuous)
+	case r.Count == All:
+		return "keeps all snapshots"
+	case r.Age > 0:
+		return "keeps snapshots for " + units.Span(r.Age)
+	case r.Count == 1:
+		return "keeps 1 snapshot"
+	}
+	return fmt.Sprintf("keeps %d snapshots", r.Count)
+}
+
+// Kept has the retentions of servers, by a key without spaces.
+type Kept map[string]Retention
+
+// keptFormat makes a retention look like the name of a setting, which earlier releases store and ignore. Times are in milliseconds.
+const keptFormat = "keeps-%d-%d-%d-%d-%s"
+
+func (r Retention) name(server string) string {
+	return fmt.Sprintf(keptFormat, r.Count, r.Age.Milliseconds(), r.Every.Milliseconds(), r.Continuous.Milliseconds(), server)
+}
+
+func parseKept(name string) (server string, r Retention, ok bool) {
+	_, err := fmt.Sscanf(name, keptFormat, &r.Count, &r.Age, &r.Every, &r.Continuous, &server)
+	const ms = time.Millisecond
+	return server, Retention{r.Count, r.Age * ms, r.Every * ms, r.Continuous * ms}, err == nil
+}
+
+// Add makes the server's retention at least r.
+func (k Kept) Add(server string, r Retention) {
+	if r != (Retention{}) {
+		k[server] = k[server].Or(r)
+	}
+}
+
+// Servers returns the keys in order.
+func (k Kept) Servers() []string { return slices.Sorted(maps.Keys(k)) }
