@@ -18,14 +18,6 @@ type knownFailure struct {
 var knownFailures = []knownFailure{
 	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "17 rolling-replacement:1 retired-boots:1"},
 	{"a replaced machine rejoins", ruleGone, `named (by URL|with --replace); its Node was deleted: true`, "18 replace:3 retired-boots:1"},
-	{
-		"an offline bucket stops the local backup", ruleShipping, `continuous backup on a disk.*the bucket is away`,
-		"1122 bucket-away:894245 +new-address:352930",
-	},
-	{
-		"a recovery misses an inherited backup", ruleBackedUp, `inherited settings are lost`,
-		"61 shrink:3 partition:1 bucket-away:1 bucket-away:3 lost-disk:1",
-	},
 }
 
 func findKnown(r *result) *knownFailure {

@@ -21,13 +21,19 @@ var regressions = map[string]string{
 	"lost disks":        "17 dead-disks:1 lost-disk:1",
 	"restored cluster":  "17 etcd-restore:1 restore:1",
 	"shrinking cluster": "17 long-downtime:1 shrink:1",
+	"shorter retention": "17 shorter-retention:1",
 	"reverted cluster":  "17 rollback:1",
 
 	// Two nodes and a witness.
 	"witness":           "1 stale-survivor:1 witness-away:1 new-witness:1 dead-disks:1 restore:1",
 	"returning volumes": "1 reset:568 missing-mount:883",
 	"a lone renewal":    "1715 partition:269542 +kill:382498",
+	"two policies":      "1 restart-in-outage:1 shorter-retention:2",
 	"lost pair":         "5 dead-disks:1", // with only local snapshots
+
+	// A continuous backup on a disk beside snapshots in the bucket, and nodes that joined before the first server.
+	"offline bucket":     "1122 restart-in-outage:1 bucket-away:894245 +new-address:352930",
+	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",
 }
 
 func TestRegressions(t *testing.T) {
