@@ -91,7 +91,11 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 	defer l.applied.mu.Unlock()
 	switch {
 	case isChange(e):
+		before := l.Members()
 		err = l.applyChange(ctx, e)
+		if err == nil && before.hasStandby() && !l.Members().hasStandby() {
+			l.forgetStandbys(ctx)
+		}
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("this keelson does not know entries of type %v: use a newer keelson", e.GetType())
 	case len(e.Data) > 0: // a new leader's first entry is empty
@@ -168,6 +172,12 @@ func (l *Log) noteMark(e *raftpb.Entry) error {
 		m.due = append(m.due, l.markAt(e))
 		m.entries, m.bytes = 0, 0
 	}
+	return l.makeMark()
+}
+
+// makeMark makes the newest mark that is due and durable. The caller holds applied.mu.
+func (l *Log) makeMark() error {
+	m := &l.applied.marks
 	for len(m.due) > 1 && l.local.Stats().Checkpointed >= m.due[1].position { // each mark costs several syncs
 		m.due = m.due[1:]
 		m.kept++

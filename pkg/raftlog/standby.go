@@ -18,7 +18,28 @@ const (
 	standbyMagic  = "keelson snapshot 4\n"
 )
 
-func isStandby(m Member) bool { return m.Standby }
+func (ms Members) hasStandby() bool {
+	return slices.ContainsFunc(ms.Members, func(m Member) bool { return m.Standby })
+}
+
+// forgetStandbys marks the entry that is being applied, which ends the last standby, so that such a version can open
+// the directory again. Close waits for it. The caller holds applied.mu.
+func (l *Log) forgetStandbys(ctx context.Context) {
+	l.applied.marks.entries = l.applied.marks.every
+	l.stopped.Go(func() {
+		if ctx := context.WithoutCancel(ctx); l.flush(ctx) != nil || l.local.Checkpoint(ctx) != nil {
+			return // the mark follows the next checkpoint
+		}
+		l.applied.mu.Lock()
+		defer l.applied.mu.Unlock()
+		if l.Err() != nil {
+			return
+		}
+		if err := l.makeMark(); err != nil {
+			l.stop(err)
+		}
+	})
+}
 
 // DemoteMember makes voter id a standby, on the leader. All members must have a version that knows standbys.
 // As in RemoveMember, a leader that is to demote itself hands over the leadership, and returns ErrNotLeader.

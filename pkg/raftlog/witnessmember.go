@@ -33,7 +33,7 @@ var errCrowded = fmt.Errorf("%w: a cluster has either a witness or more than two
 
 // magic returns the beginning of a snapshot with these members.
 func (ms Members) magic() string {
-	if slices.ContainsFunc(ms.Members, isStandby) {
+	if ms.hasStandby() {
 		return standbyMagic
 	}
 	if ms.Witness != nil {
