@@ -58,7 +58,8 @@ var actions = []Row{{
 	Without: "The work keeps failing, which `keelson status` reports.",
 }, {
 	Job: jobs.PromoteLearner, Page: "cluster.md",
-	Trigger: "A node has joined with `--join`, and has caught up. Or the deleted Node of a member without a vote is back.",
+	Trigger: "A node has joined with `--join`, and has caught up. " +
+		"Or the Node of a member without a vote is back, and the cluster lacks a voter.",
 	Changes: "It gets its vote.",
 	Without: "The node waits for `etcdctl member promote`.",
 }, {
@@ -78,7 +79,7 @@ var actions = []Row{{
 	Without: "The member stays until you run `keelson member remove`.",
 }, {
 	Job: jobs.Rejoin, Page: "join.md",
-	Trigger: "This node starts, and learns that it was removed because its Node was deleted.",
+	Trigger: "This node starts, and learns that it was removed because its Node was deleted. Its place is still free.",
 	Changes: "It joins again, and deletes its old database once it has caught up.",
 	Without: "The node stays out until you run `keelson join --rejoin`.",
 }, {

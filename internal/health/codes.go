@@ -92,6 +92,7 @@ const (
 	CodeLinkSlow     Code = "link-slow"
 	CodeToken        Code = "token"
 	CodeTooFew       Code = "too-few"
+	CodeTooMany      Code = "too-many"
 	CodeClusterSize  Code = "cluster-size"
 	CodeTwoVoters    Code = "two-voters"
 	CodeRival        Code = "rival"
@@ -306,7 +307,7 @@ var codeTable = []struct {
 		},
 		{
 			CodeNoVote, problem, "A node serves without a vote, because its Kubernetes Node was deleted.",
-			"Restart its kubelet to register the Node again, or switch the machine off to retire it.", "join.md#remove-a-node",
+			"Restart its kubelet to register the Node again, or remove the member to retire it.", "join.md#a-node-that-is-deleted-by-mistake",
 		},
 		{
 			CodeNotMember, problem, "A node is missing from its own member list.",
@@ -331,6 +332,10 @@ var codeTable = []struct {
 		{
 			CodeTooFew, problem, "The cluster has fewer members than `--cluster-size`.",
 			"Start or add the missing nodes, or lower `--cluster-size`.", "join.md#add-or-replace-a-node",
+		},
+		{
+			CodeTooMany, problem, "The cluster has more voters than its size.",
+			"Remove the surplus members before you switch them off, or raise `--cluster-size`.", "join.md#the-size-of-a-cluster",
 		},
 		{
 			CodeClusterSize, warning, "The cluster has more voting members than a node's `--cluster-size`.",

@@ -171,14 +171,49 @@ func (r *Report) judgeFormation() {
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Standby && n.Serving {
 			r.add(CodeNoVote, n, n.Label()+" has no vote, because its Kubernetes Node was deleted, so it cannot stand in for a node that fails.",
-				"To keep the machine, restart its kubelet or k3s, which registers the Node again. To retire it, switch it off now.")
+				"To keep the machine, restart its kubelet or k3s, which registers the Node again. It gets its vote back only while the cluster "+
+					"has fewer voters than its --cluster-size. To retire it, switch it off now, and run: keelson member remove "+n.ID)
 		}
 	}
-	voters := r.count((*Node).Votes)
+	r.judgeSize()
+}
+
+// judgeSize finds surplus voters, which can become necessary for a majority, and settings that a grown cluster has left behind.
+func (r *Report) judgeSize() {
+	voters, size := r.count((*Node).Votes), 0
+	var order []string
+	for _, n := range r.Nodes {
+		size, order = max(size, n.ClusterSize), append(order, n.Newest...)
+	}
+	// A node that does not answer may have the setting that counts, and has its own finding.
+	if size > 0 && voters > size && r.count(func(n *Node) bool { return n.Votes() && !n.Serving }) == 0 {
+		text := fmt.Sprintf("The cluster has %s, which is %d more than its --cluster-size=%d.", plural(voters, "voter"), voters-size, size)
+		r.add(CodeTooMany, nil, text+" "+r.nameSurplus(order, voters-size),
+			"Before you switch off a machine that was replaced or has come back by accident, run keelson member remove with its name. "+
+				"If the cluster has grown on purpose, restart one node after the other with a higher --cluster-size.")
+		return
+	}
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
 		r.warn(CodeClusterSize, nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
 			"Raise it, as keelson join does on that node, or nodes that lose their disks can start a second cluster.")
 	}
+}
+
+// nameSurplus names the voters that have joined last. order has the newest first, and lacks those that have no Node yet.
+func (r *Report) nameSurplus(order []string, surplus int) string {
+	voters := slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return !n.Votes() })
+	age := func(n Node) int { return slices.Index(order, n.ID) }
+	slices.SortStableFunc(voters, func(a, b Node) int { return cmp.Compare(age(a), age(b)) })
+	var names []string
+	for _, n := range voters {
+		if age(n) <= age(voters[surplus-1]) {
+			names = append(names, n.Label())
+		}
+	}
+	if len(names) > surplus {
+		return "The surplus is among " + strings.Join(names, ", ") + "."
+	}
+	return "The surplus, by the order of joining, is " + strings.Join(names, ", ") + "."
 }
 
 // split reports whether another node has a different history than n, as after an empty start of a majority.

@@ -36,7 +36,10 @@ func TestJudge(t *testing.T) {
 		verdict, text string
 	}{
 		{func(_, _ *Node) {}, OK, "can lose 1 node"},
-		{func(a, _ *Node) { a.ClusterSize = 2 }, OK, "has --cluster-size=2. Raise it"},
+		{func(a, b *Node) { a.ClusterSize, b.ClusterSize = 2, 3 }, OK, "has --cluster-size=2. Raise it"},
+		{func(a, _ *Node) { a.ClusterSize = 2 }, Unhealthy, "The surplus is among a, b, c."},
+		{func(a, _ *Node) { a.ClusterSize, a.Newest = 1, []string{"c", "a", "b"} }, Unhealthy, "by the order of joining, is c, a."},
+		{func(a, _ *Node) { a.ClusterSize, a.Newest = 2, []string{"c", "a"} }, Unhealthy, "by the order of joining, is b."},
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-time.Hour)) }, OK, "see the warnings"},
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-2 * day)) }, OK, "All is well"},
 		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},

@@ -165,6 +165,7 @@ type Node struct {
 	Standby      bool     `json:"standby,omitempty"`       // a Learner that serves clients while its Kubernetes Node is deleted
 	Unreachable  []string `json:"unreachable,omitempty"`   // IDs of the members that it fails to connect to
 	Departures   []string `json:"departures,omitempty"`    // the leader's notes on members whose Nodes were deleted
+	Newest       []string `json:"newest,omitempty"`        // the leader's order of the members' IDs, the last to join first
 	MovedTo      []string `json:"moved_to,omitempty"`      // its own peer URLs, if it was not found at PeerURLs
 	NamesWitness *bool    `json:"names_witness,omitempty"` // whether its --witness has a location; nil if unknown
 

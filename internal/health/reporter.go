@@ -104,6 +104,7 @@ type Reporter struct {
 	RivalWrites func(context.Context) string
 	History     func() uint64
 	Departures  func() []string
+	Newest      func() []uint64
 	MovedTo     func() []string
 	witnessed   atomic.Pointer[witnessTest]          // the latest
 	peersHad    atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
@@ -195,6 +196,9 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 		self.ClusterSize, self.Rival = p.Formation()
 		self.History, self.MovedTo = p.History(), p.MovedTo()
 		self.Departures = p.Departures()
+		for _, id := range p.Newest() {
+			self.Newest = append(self.Newest, fmt.Sprintf("%x", id))
+		}
 	}
 	if p.RivalWrites != nil {
 		self.RivalWrites = p.RivalWrites(reading)

@@ -58,6 +58,8 @@ var incidents = []incident{
 	{"rolling-replacement", 3, (*actor).rollingReplacement, isCluster, wholeSite},
 	{"deleted-node", 3, (*actor).deletedNode, isCluster, machines},
 	{"retired-boots", 14, (*actor).retiredBoots, hasRetired, machines},
+	{"retired-beside-reboot", 6, (*actor).retiredBesideReboot, hasReplaced, calm},
+	{"retired-beside-join", 6, (*actor).retiredBesideJoin, hasReplaced, calm},
 	{"old-nodes-return", 6, (*actor).oldNodesReturn, hasOutlived, calm},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
 
@@ -98,6 +100,12 @@ func canGrow(w *world) bool     { return w.site.nodes < 5 && w.site.continuous !
 func canShrink(w *world) bool   { return w.site.nodes > 2 }
 func hasOutlived(w *world) bool { return len(w.with(outlived)) > 0 }
 func hasRetired(w *world) bool  { return len(w.with(retired, dead, gone)) > 0 }
+
+// hasReplaced reports whether a cluster of three or five has all its machines, and retired ones that are off.
+func hasReplaced(w *world) bool {
+	isOn := func(m *machine) bool { return m.on }
+	return w.site.nodes > 2 && w.site.nodes%2 == 1 && len(w.with(retired)) > 0 && !slices.ContainsFunc(w.with(retired, dead, gone), isOn)
+}
 
 // showsLife reports whether a machine that is cut off from the other nodes can tell that they serve.
 func showsLife(w *world) bool {
@@ -513,6 +521,46 @@ func (a *actor) retiredBoots() {
 	off := slices.DeleteFunc(a.with(retired, dead, gone), func(m *machine) bool { return m.on || m.busy || !m.enabled })
 	a.bootAll(a.takeAll(off))
 	a.sleep(30 * time.Second)
+}
+
+// retiredBesideReboot boots the retired machines while a place is free, which belongs to a machine that only reboots.
+func (a *actor) retiredBesideReboot() {
+	m := a.take()
+	a.powerOff(m)
+	a.clients.deleteNode(m)
+	a.sleep(20 * time.Second)
+	a.expectRetiredOut()
+	m.boot()
+	if !a.within(time.Minute, func() bool { return a.clients.put(m, "") }) {
+		a.fail(ruleHeals, "%s has not got its place back", m)
+	}
+}
+
+// retiredBesideJoin boots the retired machines in the middle of the next replacement.
+func (a *actor) retiredBesideJoin() {
+	replaced := a.background(func() {
+		a.takeAll(a.with(wanted))
+		a.rollingReplacement()
+	})
+	a.pause(20 * time.Second)
+	a.expectRetiredOut()
+	a.await(replaced)
+}
+
+// expectRetiredOut boots the machines that have been retired so far. None may get new data.
+func (a *actor) expectRetiredOut() {
+	old, secret := slices.DeleteFunc(a.with(retired), func(m *machine) bool { return !m.enabled || m.busy }), fmt.Sprint(a.random.Uint64())
+	a.within(time.Minute, func() bool { return a.clients.put(a.clients.anyMachine(), secret) })
+	for _, m := range old {
+		m.boot()
+	}
+	a.sleep(30 * time.Second)
+	for _, m := range old {
+		if file := takeImage(m.dataDir()).find(secret); file != "" {
+			a.fail(ruleGone, "%s has a successor, and has a Secret from after its retirement in %s", m, file)
+		}
+	}
+	a.powerOff(old...)
 }
 
 // oldNodesReturn boots machines that were taken for lost. They must leave the site and its backup alone.

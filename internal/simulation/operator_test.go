@@ -108,6 +108,9 @@ func (m *machine) join() bool {
 	switch lost := m.w.named(regexp.MustCompile(`add --replace=(\S+)`), out); {
 	case lost != nil && lost.role != wanted:
 		flag, m.replaces = "--replace="+lost.name, append(m.replaces, lost)
+	case strings.Contains(out, "or omit the flag") && len(m.replaces) > 0: // a restore has forgotten the member
+		m.replaces, m.joinArgs = nil, slices.DeleteFunc(m.joinArgs, func(arg string) bool { return strings.HasPrefix(arg, "--replace") })
+		return m.join()
 	case strings.Contains(out, "add --moved"):
 		flag = "--moved"
 	case strings.Contains(out, "add --rejoin") && m.w.serving() != nil:
@@ -279,6 +282,8 @@ func (w *world) follow(f finding) bool {
 			return false
 		}
 		w.resize()
+	case health.CodeTooMany:
+		return w.followSurplus(f)
 	case health.CodeNoVote:
 		node := w.named(regexp.MustCompile(`^(.*)$`), f.Node)
 		if node.role != wanted {
@@ -361,6 +366,21 @@ func (w *world) followDown(f finding) bool {
 		w.declareGone(node, "as advised")
 	}
 	return ok
+}
+
+// followSurplus removes a voter that the operator does not want, or else raises the size.
+func (w *world) followSurplus(f finding) bool {
+	for _, n := range f.on.status().Nodes {
+		if node := w.named(regexp.MustCompile(`^(cp\d+)`), n.Name); node != nil && node.role != wanted {
+			_, ok := f.on.run("member", "remove", n.ID)
+			if ok {
+				w.declareGone(node, "as a surplus")
+			}
+			return ok
+		}
+	}
+	w.resize()
+	return true
 }
 
 // revive is for a machine whose server does not answer.

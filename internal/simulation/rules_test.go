@@ -27,7 +27,7 @@ const (
 	ruleWatch      rule = "a watch delivers each change once"
 	ruleOneCluster rule = "at most one cluster accepts writes"
 	ruleOneShipper rule = "one server writes the backup"
-	ruleGone       rule = "a machine that was declared gone gets no new data"
+	ruleGone       rule = "a machine that was replaced or declared gone gets no new data"
 	ruleTolerance  rule = "the cluster survives the loss of as many machines as the operator was told"
 	ruleLease      rule = "no lease expires early"
 	ruleRenewal    rule = "a healthy cluster renews leases"
@@ -90,6 +90,9 @@ func (w *world) checkTolerance(r *health.Report) {
 		if n.Votes() && !isWanted {
 			strangers = append(strangers, n.Name)
 		}
+	}
+	if len(voters) > w.site.nodes && !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ClusterSize >= len(voters) }) {
+		w.fail(ruleReported, "all is well, but %v vote in a cluster of %d", voters, w.site.nodes)
 	}
 	if left := len(voters) - len(strangers) - promised; len(strangers) > 0 && left <= len(voters)/2 {
 		w.fail(ruleTolerance, "all is well, but the majority of %v depends on %v, which the operator has retired", voters, strangers)

@@ -94,7 +94,7 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 	// The ID depends on the process, so a repeated request changes nothing.
 	learner := raftlog.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
 	if _, added := log.Members().Member(learner.ID); !added {
-		if learner.Standby, err = n.departures.readmit(ctx, p.Former, learner); err != nil {
+		if learner.Standby, err = n.departures.readmit(ctx, p, learner); err != nil {
 			return profile{}, err
 		}
 		if err := n.removeFormer(ctx, learner); err != nil {

@@ -1,9 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
+	"sync"
 	"sync/atomic"
+
+	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
@@ -15,7 +19,7 @@ import (
 type departures struct {
 	node    *Node
 	tracker departure.Tracker // belongs to run
-	notes   atomic.Pointer[[]string]
+	last    atomic.Pointer[departure.Outcome]
 }
 
 func (d *departures) run(ctx context.Context) {
@@ -24,7 +28,7 @@ func (d *departures) run(ctx context.Context) {
 	for jobs.Sleep(ctx, departure.Interval) {
 		if !n.newest().Status().Leads || n.WaitsFor() != "" {
 			d.tracker = departure.Tracker{}
-			d.notes.Store(nil)
+			d.last.Store(nil)
 			continue
 		}
 		if err := d.step(ctx); err != nil && ctx.Err() == nil && limit.Allow(err.Error(), jobs.Never) {
@@ -45,79 +49,75 @@ func (d *departures) step(ctx context.Context) error {
 		return nil
 	}
 	defer n.admitting.Unlock()
-	notes, err := d.tracker.Step(ctx, st, d.cluster())
-	d.notes.Store(&notes)
-	return err
-}
-
-func (d *departures) cluster() departure.Cluster {
-	n := d.node
-	return departure.Cluster{
-		Members:   n.newest().Members().Members,
-		Leader:    n.id.Node,
-		Witnesses: usableWitnesses(n.newest()),
-		Ignores:   !n.cfg.Actions.Allowed(jobs.DeletedNode),
-		IsDown:    d.isDown,
-		Apply:     d.apply,
-	}
-}
-
-func (d *departures) isDown(id uint64) bool {
-	return id != d.node.id.Node && d.node.peers.HeardSince(id).IsZero()
-}
-
-func (d *departures) apply(ctx context.Context, c departure.Change) (err error) {
-	n := d.node
+	c, running := d.observe(ctx, profile{})
+	o, err := d.tracker.Step(ctx, st.Txn, c)
+	defer d.last.Store(&o)
 	action := jobs.DeletedNode
-	switch c.Verb {
-	case departure.Remove:
-		err = n.RemoveMember(ctx, c.ID)
-	case departure.Demote:
-		err = d.demote(ctx, c.ID)
-	case departure.Promote:
-		action = jobs.PromoteLearner
-		if !n.cfg.Actions.Allowed(action) {
-			return nil
+	switch {
+	case o.Verb == "", o.Verb == departure.Promote && !n.cfg.Actions.Allowed(jobs.PromoteLearner):
+		return err
+	case o.Verb == departure.Remove:
+		err = n.RemoveMember(ctx, o.ID)
+	case running().err != nil:
+		return running().err
+	case o.Verb == departure.Promote:
+		action, err = jobs.PromoteLearner, n.PromoteMember(ctx, o.ID)
+	case running().older:
+		o.Notes = append(o.Notes, fmt.Sprintf("Member %x keeps its vote until all members are upgraded. "+
+			"Before you switch its machine off, run keelson member remove %[1]x.", o.ID))
+		return nil
+	default:
+		if err = n.checkRelease(ctx, o.ID); err == nil {
+			err = n.newest().DemoteMember(ctx, o.ID)
 		}
-		err = n.PromoteMember(ctx, c.ID)
 	}
 	if err == nil {
-		n.cfg.Actions.Took(action, n.log, c.Evidence)
+		n.cfg.Actions.Took(action, n.log, o.Evidence)
 	}
 	return err
 }
 
-func (d *departures) demote(ctx context.Context, id uint64) error {
-	if err := d.checkVersions(ctx); err != nil {
-		return err
-	}
-	if err := d.node.checkRelease(ctx, id); err != nil {
-		return err
-	}
-	return d.node.newest().DemoteMember(ctx, id)
+// census is what nodes say about themselves.
+type census struct {
+	sizes []int
+	older bool  // one would stop at the entry of a standby
+	err   error // one has not answered
 }
 
-// checkVersions returns departure.ErrOlder if a running member would stop at the entry of a standby.
-func (d *departures) checkVersions(ctx context.Context) error {
+func (c *census) add(p profile, err error) {
+	if p.Size > 0 {
+		c.sizes = append(c.sizes, p.Size)
+	}
+	c.older, c.err = c.older || p.ID != 0 && !p.KnowsStandbys, cmp.Or(c.err, err)
+}
+
+// observe asks the running members only if their answers are needed. newcomer may be zero.
+func (d *departures) observe(ctx context.Context, newcomer profile) (_ departure.Cluster, running func() census) {
 	n := d.node
-	for _, m := range without(n.newest().Members().Members, n.id.Node) {
-		if d.isDown(m.ID) {
-			continue
+	members := n.newest().Members().Members
+	isDown := func(id uint64) bool { return id != n.id.Node && n.peers.HeardSince(id).IsZero() }
+	running = sync.OnceValue(func() (c census) {
+		ctx, cancel := context.WithTimeout(ctx, unusedTimeout)
+		defer cancel()
+		c.add(n.profile(), nil)
+		c.add(newcomer, nil)
+		for _, m := range without(members, n.id.Node) {
+			if !isDown(m.ID) {
+				c.add(n.callAny(ctx, m.PeerURLs, methodDescribe, profile{}))
+			}
 		}
-		switch p, err := n.callAny(ctx, m.PeerURLs, methodDescribe, profile{}); {
-		case err != nil:
-			return err
-		case p.ID == m.ID && !p.KnowsStandbys:
-			return departure.ErrOlder
-		}
-	}
-	return nil
+		return c
+	})
+	return departure.Cluster{
+		Members: members, Sizes: func() []int { return running().sizes }, Witnesses: usableWitnesses(n.newest()),
+		Leader: n.id.Node, Ignores: !n.cfg.Actions.Allowed(jobs.DeletedNode), IsDown: isDown,
+	}, running
 }
 
-// readmit reports whether learner joins as a standby. former is the removed member that its node has been, or 0.
-// The caller holds Node.admitting.
-func (d *departures) readmit(ctx context.Context, former uint64, learner raftlog.Member) (standby bool, _ error) {
-	if former == 0 {
+// readmit reports whether learner joins as a standby, as a returning node p does: a retired machine that is switched on
+// by accident must not become necessary for a majority. The caller holds Node.admitting.
+func (d *departures) readmit(ctx context.Context, p profile, learner raftlog.Member) (standby bool, _ error) {
+	if p.Former == 0 {
 		return false, nil
 	}
 	ctx = auth.Internal(ctx)
@@ -125,19 +125,23 @@ func (d *departures) readmit(ctx context.Context, former uint64, learner raftlog
 	if err != nil {
 		return false, err
 	}
-	if standby, err = departure.Readmit(ctx, st, d.cluster(), former, learner); !standby || err != nil {
-		return false, err
+	links, err := departure.Read(ctx, st.Txn)
+	c, running := d.observe(ctx, p)
+	if err != nil || running().err != nil {
+		return false, cmp.Or(err, running().err)
 	}
-	if err = d.checkVersions(ctx); errors.Is(err, departure.ErrOlder) {
-		return false, nil
+	if err := links.CheckReturn(c, raftlog.Member{ID: p.Former, PeerURLs: learner.PeerURLs}, true); err != nil {
+		return false, status.Error(staysOutCode, err.Error())
 	}
-	return true, err
+	return !running().older, links.Readmit(ctx, st.Txn, p.Former, learner.ID)
 }
 
 // Departures describes the members whose Kubernetes Nodes were deleted, for keelson status. Only the leader knows them.
 func (n *Node) Departures() []string {
-	if notes := n.departures.notes.Load(); notes != nil {
-		return *notes
-	}
-	return nil
+	return cmp.Or(n.departures.last.Load(), new(departure.Outcome)).Notes
+}
+
+// Newest returns the members that have a Node, from the last that has joined to the first. Only the leader knows them.
+func (n *Node) Newest() []uint64 {
+	return cmp.Or(n.departures.last.Load(), new(departure.Outcome)).Newest
 }

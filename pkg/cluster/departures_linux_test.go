@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -158,6 +160,60 @@ func TestRetiredMachineReturns(t *testing.T) {
 	a.endsAsRemoved().start().endsAsRemoved()
 	b.halt()
 	a.start().endsAsRemoved()
+}
+
+// TestReplacedMachineStaysOut: a tool replaces c with d. Then c boots twice: once as it was, and once after it has set
+// its data aside, as if it had lost a race for the place.
+func TestReplacedMachineStaysOut(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all := newMachines(t, 4)
+	a, b, c, d := all[0], all[1], all[2], all[3]
+	a.start().serves().put("key")
+	ids := oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
+	a.register(a, b, c)
+	d.cfg.Cluster.ClusterSize = 3
+	d.join(a).start().serves().register(all...)
+	a.shows("4 voters, which is 1 more", "by the order of joining")
+	a.unregister(c)
+	a.awaitVoters(3, 4)
+	c.halt()
+	a.awaitVoters(3, 3)
+	a.shows("another machine has taken its place", "!more than")
+	a.register(c)
+
+	c.learnsOfRemoval()
+	for range 2 {
+		c.start().endsAsRemoved()
+		if !strings.Contains(c.err.Error(), "another machine has taken its place") {
+			t.Errorf("the node stops with %v", c.err)
+		}
+		testaid.Must(t, memberfile.Return(c.cfg.DataDir, ids[c.url()]))
+	}
+	a.awaitVoters(3, 3)
+}
+
+// TestSurplusVoter follows both pieces of advice.
+func TestSurplusVoter(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all := newMachines(t, 3)
+	a, b, c := all[0], all[1], all[2]
+	a.start().serves().put("key")
+	b.cfg.Cluster.ClusterSize = 2
+	ids := oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
+	a.shows("3 voters, which is 1 more")
+	b.cfg.Cluster.ClusterSize = 3
+	b.start().serves()
+	a.shows("can lose 1 node", "!more than")
+	b.cfg.Cluster.ClusterSize = 2
+	b.start().serves()
+	a.shows("3 voters, which is 1 more")
+	a.do("removing the member", func(ctx context.Context, client *clientv3.Client) error {
+		_, err := client.MemberRemove(ctx, ids[c.url()])
+		return err
+	})
+	a.shows("two voting nodes", "!more than")
 }
 
 // TestRebootsWithDeletedNodes: each node of a pair with a witness loses its Node while it is off.

@@ -26,7 +26,7 @@ import (
 )
 
 // A node that learns of its removal writes layout.Removed, and stops. At its next start it stays out, unless
-// the cluster has recorded that it removed the node for a deleted Kubernetes Node. Then the node
+// the cluster has removed it for a deleted Kubernetes Node, and its place is still free. Then the node
 //
 //  1. records its former ID in its seat, so that it never founds a cluster, and resumes after a crash;
 //  2. moves its database to layout.BeforeRejoin, deletes its Raft log, and joins under a new ID;
@@ -75,8 +75,7 @@ func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
 	case !layout.Inspect(r.dir).Removed || !r.cfg.Actions.Allowed(jobs.Rejoin):
 		return false, nil
 	}
-	node, err := r.awaitReason(ctx)
-	if node == "" {
+	if err := r.awaitConsent(ctx); err != nil {
 		return false, err
 	}
 	if err := sqlite.CheckImport(sqlite.ImportOptions{Dir: r.dir, Replace: true}); errors.Is(err, sqlite.ErrLocked) {
@@ -88,52 +87,63 @@ func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
 	if err := memberfile.Return(r.dir, r.set.identity.Node); err != nil {
 		return false, err
 	}
-	evidence := fmt.Sprintf("this node was removed while it was down, because its Node %s was deleted: it joins again", node)
-	r.cfg.Actions.Took(jobs.Rejoin, r.log, evidence)
+	r.cfg.Actions.Took(jobs.Rejoin, r.log, "this node was removed while it was down, because its Node was deleted: it joins again")
 	return true, r.setAside()
 }
 
-// awaitReason returns the deleted Node for which this node was removed, or "" if it must stay out.
-func (r rejoiner) awaitReason(ctx context.Context) (node string, _ error) {
+// awaitConsent returns why this node stays out. Only the first start after the removal waits for the cluster's answer.
+func (r rejoiner) awaitConsent(ctx context.Context) (refusal error) {
 	waits := layout.AwaitsReason(r.dir)
-	err := r.retry(ctx, func() (err error) {
-		if node, err = r.askReason(ctx); err != nil && waits {
+	err := r.retry(ctx, func() error {
+		if refusal = r.ask(ctx); refusal != nil && waits && !errors.Is(refusal, departure.ErrStaysOut) {
 			return fmt.Errorf("this node was removed from the cluster, and joins again if a deleted Node was the reason. "+
-				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", err)
+				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", refusal)
 		}
 		return nil
 	})
-	return node, err
+	if err != nil || refusal == nil {
+		return err
+	}
+	return errors.Join(refusal, checkRemoved(r.dir))
 }
 
-func (r rejoiner) askReason(ctx context.Context) (string, error) {
-	id := r.set.identity
+// ask applies the rule here, so that a node that stays out keeps its data. The leader checks again when it adds the node.
+func (r rejoiner) ask(ctx context.Context) error {
 	targets := addresses(slices.Concat(r.set.Join, memberfile.Load(r.dir).PeerURLs))
-	err := errors.New("no member that has a leader answers")
-	for _, p := range sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: id.Cluster}).nodes() {
-		if !p.serves() {
-			continue
-		}
-		for _, address := range addresses(p.claimed()) {
-			var node string
-			if node, err = r.askMember(ctx, address, p.Members); err == nil {
-				return node, nil
+	nodes := sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: r.set.identity.Cluster}).nodes()
+	i := slices.IndexFunc(nodes, func(p profile) bool { return p.serves() && p.ID == p.Leader })
+	if i < 0 {
+		return errors.New("no leader answers")
+	}
+	links, err := departure.Read(ctx, r.dataAt(nodes[i].claimed()))
+	if err != nil {
+		return err
+	}
+	var all census
+	for _, p := range append(nodes, profile{Size: r.set.ClusterSize}) {
+		all.add(p, nil)
+	}
+	c := departure.Cluster{Members: nodes[i].Members, Sizes: func() []int { return all.sizes }}
+	return links.CheckReturn(c, raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}, memberfile.IsHere(r.host, r.dir))
+}
+
+// dataAt returns the data of the member at peerURLs.
+func (n *Node) dataAt(peerURLs []string) departure.KV {
+	return func(ctx context.Context, r *pb.TxnRequest) (done *pb.TxnResponse, err error) {
+		err = fmt.Errorf("%q has no valid peer URL", peerURLs)
+		for _, address := range addresses(peerURLs) {
+			err = n.caller().Visit(address, address, func(conn *grpc.ClientConn) (err error) {
+				ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
+				defer cancel()
+				done, err = pb.NewKVClient(conn).Txn(ctx, r)
+				return err
+			})
+			if err == nil {
+				break
 			}
 		}
+		return done, err
 	}
-	return "", err
-}
-
-// askMember reads the records through etcd's API, which members of earlier releases answer too.
-func (r rejoiner) askMember(ctx context.Context, address string, members []raftlog.Member) (node string, err error) {
-	ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
-	defer cancel()
-	former := raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}
-	err = r.caller().Visit(address, address, func(conn *grpc.ClientConn) (err error) {
-		node, err = departure.MayReturn(ctx, departure.Remote{KV: pb.NewKVClient(conn)}, former, members)
-		return err
-	})
-	return node, err
 }
 
 // setAside can be repeated, until the node's identity goes with the Raft log.
@@ -160,6 +170,7 @@ func (r rejoiner) setAside() error {
 func (r rejoiner) join(ctx context.Context) error {
 	stored := memberfile.Load(r.dir)
 	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: r.self.PeerURLs, Backup: backupNone, Former: stored.Former}}
+	c.self.Size = r.set.ClusterSize
 	defer r.serveNewcomer(c)()
 	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}
 	began := time.Now()

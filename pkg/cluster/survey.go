@@ -33,6 +33,8 @@ const (
 	methodPromote  = "Promote"  // the leader
 	methodRemove   = "Remove"   // the leader
 	methodSettings = "Settings" // every member
+
+	staysOutCode = codes.AlreadyExists // of methodAdd, for a removed node that may not return
 )
 
 // profile is what a node says about itself, both as request and as response.
@@ -128,6 +130,8 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 		return response, err
 	case s.Code() == codes.Unimplemented:
 		return response, advice.Tag(fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address), errors.ErrUnsupported)
+	case s.Code() == staysOutCode:
+		return response, advice.Tag(fmt.Errorf("%s: %w", s.Message(), raftlog.ErrRemoved), errFinal)
 	case errors.Is(err, rpctypes.ErrGRPCUnhealthy):
 		return response, advice.Tag(fmt.Errorf("%s: %s", address, s.Message()), raftlog.ErrUnhealthy)
 	default:

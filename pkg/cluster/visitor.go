@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -187,6 +188,12 @@ func (v Visitor) State(ctx context.Context, peerURL string) (running, serving bo
 	}
 	p, err := n.callAny(ctx, []string{peerURL}, methodDescribe, profile{})
 	return err == nil, p.serves()
+}
+
+// Data returns the leader's data, which has the records of the members.
+func (v Visitor) Data(leader raftlog.Member) (departure.KV, error) {
+	n, err := v.node()
+	return n.dataAt(leader.PeerURLs), err
 }
 
 // Remove asks the leader to remove a member that is down.

@@ -3,10 +3,12 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -70,6 +72,55 @@ func TestReleasedStandbys(t *testing.T) {
 	}
 	c.registerNodes()
 	c.awaitVoters(3, 3)
+}
+
+// TestBackAfterStandbys: a release without standbys opens the data once all members have their votes again. Both the checkout
+// and the last release may have taken the votes.
+func TestBackAfterStandbys(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for _, upgradesFirst := range []bool{true, false} {
+		c, all := startReleasedJoiners(t, withStandbys)
+		if upgradesFirst {
+			upgradeAll(t, all)
+		}
+		c.registerNodes()
+		c.deleteNode(all[1].name)
+		c.deleteNode(all[2].name)
+		c.awaitVoters(1, 3)
+		c.registerNodes()
+		c.awaitVoters(3, 3)
+		c.serve("the votes' return", c.nodes...)
+		if !upgradesFirst {
+			upgradeAll(t, all)
+		}
+		for _, j := range all {
+			testaid.Must(t, j.Stop())
+			j.Program = harness.ReleasedBinary(t, withSeats)
+			j.launch()
+			j.says(saysReady)
+		}
+		c.serve("the downgrade", c.nodes...)
+	}
+}
+
+// TestReplacedUnderReleasedLeader: the checkout stays out of a complete cluster, although this release would let it in.
+func TestReplacedUnderReleasedLeader(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	c, all := startReleasedJoiners(t, withStandbys)
+	c.registerNodes()
+	removed := all[2]
+	removed.Kill()
+	c.deleteNode(removed.name)
+	c.awaitVoters(2, 2)
+	for _, j := range all {
+		j.args[slices.Index(j.args, "--cluster-size")+1] = "2"
+	}
+	removed.Program = harness.KeelsonBinary(t)
+	removed.launch()
+	removed.says("this node stays out")
+	c.awaitVoters(2, 2)
 }
 
 // TestReleasedReturn: this release removes a member for its deleted Node. By that record, the checkout lets it join again.

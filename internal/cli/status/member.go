@@ -7,21 +7,22 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
@@ -57,7 +58,8 @@ func newMember(environ []string) *cobra.Command {
 	cmd.AddCommand(newList(environ), newRemoval(environ, &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a member from its cluster",
-		Long:  "Remove removes the member with a name, an ID or a peer URL. It succeeds if there is no such member." + removalHelp,
+		Long: "Remove removes the member with a name, a Node name, an ID or a peer URL. It succeeds if that member\n" +
+			"was already removed, and fails if the cluster knows no such member." + removalHelp,
 	}), newRemoval(environ, &cobra.Command{
 		Use:   "leave [NAME]",
 		Short: "Remove the node at the endpoint from its cluster",
@@ -184,6 +186,7 @@ type removal struct {
 
 	defaulted bool // the user has named no endpoint
 
+	links  departure.Links
 	target *health.Node // fixed once found, since a replacement may take its name
 	unsure bool         // a request may have taken effect
 }
@@ -272,12 +275,25 @@ func (m *removal) try(ctx context.Context) error {
 		}
 		return transient{errors.New("the server has no leader, or is catching up"), true}
 	}
+	client, err := remote.Dial(ctx, m.configFor(via.Endpoint))
+	if err != nil {
+		return transient{err, true}
+	}
+	defer func() { _ = client.Close() }() // the outcome is known by then
+	return m.remove(ctx, r, client.ActiveConnection())
+}
+
+func (m *removal) remove(ctx context.Context, r *health.Report, conn *grpc.ClientConn) error {
+	kv := func(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+		return pb.NewKVClient(conn).Txn(ctx, r)
+	}
 	if m.target == nil {
-		if m.target, err = m.find(r); err != nil {
+		named, err := m.find(ctx, r, kv)
+		if err != nil {
 			return err
 		}
-		if m.target == nil {
-			return m.keepOut(ctx, r)
+		if m.target = r.Node(strconv.FormatUint(named.ID, 16)); m.target == nil {
+			return m.keepOut(ctx, r, kv, named)
 		}
 	}
 	if r.Node(m.target.ID) != nil {
@@ -288,7 +304,7 @@ func (m *removal) try(ctx context.Context) error {
 			cli.Printf(m.cmd, "would remove %s (%s) from the cluster; nothing was changed", printable.Line(m.target.Label()), m.target.ID)
 			return nil
 		}
-		if err := m.send(ctx, via.Endpoint); err != nil {
+		if err := m.send(ctx, conn, kv); err != nil {
 			return err
 		}
 	}
@@ -299,75 +315,57 @@ func (m *removal) try(ctx context.Context) error {
 	return nil
 }
 
-// find returns the member that was named, or nil.
-func (m *removal) find(r *health.Report) (*health.Node, error) {
+// find returns the present or former member that was named.
+func (m *removal) find(ctx context.Context, r *health.Report, kv departure.KV) (named clusterspec.Member, err error) {
 	if i := slices.IndexFunc(r.Problems, health.CodeOtherCluster.Names); i >= 0 {
 		// A node that has just been added can look like that.
-		return nil, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
+		return named, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
 	}
-	if m.name == "" {
-		return r.Node(r.Via), nil
+	ctx, cancel := context.WithTimeout(ctx, m.prober.Timeout)
+	defer cancel()
+	var unread error // an alarm must not prevent the removal of a member
+	m.links, unread = departure.Read(ctx, kv)
+	members, word := membersOf(r.Nodes...), strings.TrimRight(m.name, "/")
+	named, err = m.links.Find(members, cmp.Or(m.name, r.Via), false)
+	near, notNear := m.links.Find(members, m.name, true)
+	isWitness := func(n health.Node) bool { return n.Witness != nil && (word == "witness" || word == n.Witness.Location) }
+	switch found := r.Node(strconv.FormatUint(named.ID, 16)); {
+	case err == nil && found != nil && m.leave && m.name != "" && !slices.Contains(m.prober.Config.Endpoints, found.Endpoint):
+		return named, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
+	case err == nil:
+		return named, nil
+	case notNear == nil:
+		return named, config.Usagef("no member is named %q: did you mean %q?", m.name, cmp.Or(near.Name, strconv.FormatUint(near.ID, 16)))
+	case slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(n.ClientURLs, word) }):
+		return named, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
+	case slices.ContainsFunc(r.Nodes, isWitness):
+		return named, config.Usagef("the witness is not a member: to remove it, restart one node after the other with --witness=none")
 	}
-	found := slices.DeleteFunc(slices.Clone(r.Nodes), func(n health.Node) bool {
-		return n.Name != m.name && n.ID != strings.TrimLeft(strings.ToLower(m.name), "0") && !slices.Contains(n.PeerURLs, m.name)
-	})
-	switch {
-	case len(found) == 0:
-		var near []string
-		for _, n := range r.Nodes {
-			if resembles(n, m.name) {
-				near = append(near, strconv.Quote(cmp.Or(n.Name, n.ID)))
-			}
-		}
-		if len(near) > 0 {
-			return nil, config.Usagef("no member is named %q: did you mean %s?", m.name, strings.Join(near, " or "))
-		}
-		for _, word := range strings.FieldsFunc(m.name, func(c rune) bool { return c == ',' || c == ';' || unicode.IsSpace(c) }) {
-			if slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return resembles(n, word) }) {
-				return nil, config.Usagef("%q is a list: remove one member at a time", m.name)
-			}
-		}
-		// Nodes can advertise the same client URL, so no member is suggested.
-		if slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(n.ClientURLs, strings.TrimRight(m.name, "/")) }) {
-			return nil, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
-		}
-		if slices.ContainsFunc(r.Nodes, func(n health.Node) bool {
-			return n.Witness != nil && (m.name == "witness" || strings.TrimRight(m.name, "/") == n.Witness.Location)
-		}) {
-			return nil, config.Usagef("the witness is not a member: to remove it, restart one node after the other with --witness=none")
-		}
-		return nil, nil
-	case len(found) > 1:
-		return nil, config.Usagef("%d members are named %q: use the ID that keelson member list shows", len(found), m.name)
-	case m.leave && !slices.Contains(m.prober.Config.Endpoints, found[0].Endpoint):
-		return nil, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
-	}
-	return &found[0], nil
+	return named, errors.Join(config.Usagef("%s", err), rpctypes.Error(unread))
 }
 
-// resembles reports whether word is n's name in another case or with or without a domain, its ID in
-// another notation or shortened, or the address or host of a peer URL.
-func resembles(n health.Node, word string) bool {
-	word = strings.TrimRight(strings.TrimSpace(word), "/,")
-	// etcdctl prints decimal IDs in alarms and in JSON.
-	id, err := strconv.ParseUint(strings.TrimPrefix(word, "memberID:"), 0, 64)
-	if strings.EqualFold(n.ID, word) || len(word) >= 4 && strings.HasPrefix(n.ID, strings.ToLower(word)) || err == nil && strconv.FormatUint(id, 16) == n.ID {
-		return true
+func membersOf(nodes ...health.Node) (members []clusterspec.Member) {
+	for _, n := range nodes {
+		id, _ := strconv.ParseUint(n.ID, 16, 64) // no member has the ID 0
+		members = append(members, clusterspec.Member{ID: id, Name: n.Name, PeerURLs: n.PeerURLs})
 	}
-	if _, address, ok := strings.Cut(word, "://"); ok {
-		word = address
+	return members
+}
+
+// keepOut is the removal of a former member. If the leader has removed it for a deleted Node, it could rejoin.
+func (m *removal) keepOut(ctx context.Context, r *health.Report, kv departure.KV, former clusterspec.Member) error {
+	switch name := printable.Line(m.name); {
+	case !m.links.MayReturn(former.ID):
+		cli.Printf(m.cmd, "%s is not a member, so there is nothing to remove; the members are %s", name, labels(r.Nodes))
+	case m.dryRun:
+		cli.Printf(m.cmd, "would keep %s out, which was removed with its Node; nothing was changed", name)
+	default:
+		if err := m.links.DeclareGone(ctx, kv, former, false); err != nil {
+			return transient{error: err}
+		}
+		cli.Printf(m.cmd, "%s was removed with its Node, and now stays out even if it starts again", name)
 	}
-	host, port, err := net.SplitHostPort(word)
-	if err != nil {
-		host = strings.Trim(word, "[]")
-	}
-	ip := net.ParseIP(host) // an IPv6 address has many spellings
-	name, typed := strings.ToLower(n.Name)+".", strings.ToLower(word)+"."
-	return strings.HasPrefix(name, typed) || strings.HasPrefix(typed, name) || slices.ContainsFunc(n.PeerURLs, func(peer string) bool {
-		u, err := url.Parse(peer)
-		return err == nil && (strings.EqualFold(u.Host+u.Path, word) || strings.EqualFold(u.Hostname(), word) ||
-			ip != nil && ip.Equal(net.ParseIP(u.Hostname())) && (port == "" || port == u.Port()))
-	})
+	return nil
 }
 
 // keepsMajority refuses a removal after which the voters that can store writes would be too few. The leader
@@ -402,18 +400,11 @@ func (m *removal) configFor(endpoint string) remote.Config {
 }
 
 // send requests the removal once.
-func (m *removal) send(ctx context.Context, endpoint string) error {
-	id, err := strconv.ParseUint(m.target.ID, 16, 64)
-	if err != nil {
-		return fmt.Errorf("the server reports a bad member ID: %w", err)
-	}
-	client, err := remote.Dial(ctx, m.configFor(endpoint))
-	if err != nil {
-		return transient{err, true}
-	}
-	defer func() { _ = client.Close() }() // the outcome is known by then
+func (m *removal) send(ctx context.Context, conn *grpc.ClientConn, kv departure.KV) error {
+	target := membersOf(*m.target)[0]
+	_ = m.links.DeclareGone(ctx, kv, target, true) // never fails for a member
 	defer waiting.For(ctx, "the cluster to commit the removal").End()
-	_, err = pb.NewClusterClient(client.ActiveConnection()).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
+	_, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: target.ID})
 	switch known := rpctypes.Error(err); {
 	case err == nil || errors.Is(known, rpctypes.ErrMemberNotFound):
 		return nil

@@ -94,10 +94,12 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUsage, "member remove"+c.at("a"), "name one member")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
+	clitest.Settles(t, clitest.ExitUsage, "member remove cp9"+c.at("a"), "no present or former member")
 	client := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{c.endpoint("a")}})
-	for _, name := range []string{"cp9", "abc"} { // as if the leader had removed it for a deleted Node
+	for _, name := range []string{"cp9.internal", "cp9", "abc", "https://cp9:2380"} { // as if the leader had removed it for a deleted Node
 		testaid.Eventually(t, "the record is written", func() bool {
-			_, err := client.Put(t.Context(), ".keelson/nodes/abc", `{"node": "cp9", "removed": "2026-01-01T00:00:00Z"}`)
+			_, err := client.Put(t.Context(), ".keelson/nodes/abc",
+				`{"node": "cp9.internal", "name": "cp9", "peerURLs": ["https://cp9:2380"], "removed": "2026-01-01T00:00:00Z"}`)
 			return err == nil
 		})
 		clitest.Settles(t, clitest.ExitOK, "member remove "+name+" --dry-run"+c.at("a"), "would keep "+name+" out")

@@ -1,49 +1,38 @@
 package status
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-// A member's ID in another notation must not pass for a member that is already gone.
-func TestOtherNotationsOfID(t *testing.T) {
-	r := &health.Report{Nodes: []health.Node{{ID: "ab35ffe7f9c059b4", Name: "c", PeerURLs: []string{"https://[fd00::3]:2380"}}}}
-	for word, refused := range map[string]bool{
-		"https://[fd00:0::3]:2380":      true,
-		"fd00::03":                      true,
-		"https://[fd00::3]:2381":        false,
-		"12337048126044002740":          true,
-		"memberID:12337048126044002740": true,
-		"0xAB35FFE7F9C059B4":            true,
-		"ab35ffe7f9c059b4,":             true,
-		"b,c":                           true,
-		"c d":                           true,
-		"c.example.com":                 true,
-		"ab35ffe7":                      true,
-		"cc.example.com":                false,
-		"b,d":                           false,
-		"12337048126044002741":          false,
-		"ab35ffe7f9c059b5":              false,
-	} {
-		n, err := (&removal{name: word}).find(r)
-		if n != nil || errors.Is(err, config.ErrUsage) != refused {
-			t.Errorf("%s: found %v, %v", word, n, err)
-		}
-	}
+func noLinks(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return nil, rpctypes.ErrGRPCCorrupt
 }
 
-func TestNoGuessAmongMembersOfOneHost(t *testing.T) {
+// Only an exact name removes a member, also while an alarm hides the records. Any other is a usage error.
+func TestOtherNotations(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{
+		{ID: "ab35ffe7f9c059b4", Name: "c", PeerURLs: []string{"https://[fd00::3]:2380"}},
 		{ID: "1", Name: "a", PeerURLs: []string{"https://host:1"}},
 		{ID: "2", Name: "b", PeerURLs: []string{"https://host:2"}},
 	}}
-	if _, err := (&removal{name: "host"}).find(r); !errors.Is(err, config.ErrUsage) || !strings.HasSuffix(err.Error(), `did you mean "a" or "b"?`) {
-		t.Errorf("got %v", err)
+	for word, found := range map[string]bool{
+		"c": true, "AB35FFE7F9C059B4": true, "https://[fd00::3]:2380": true,
+		"fd00::03": false, "12337048126044002740": false, "ab35ffe7": false, "b,c": false, "c.example.com": false, "host": false, "d": false,
+	} {
+		n, err := (&removal{prober: new(probe.Prober), name: word}).find(t.Context(), r, noLinks)
+		if found && (err != nil || n.Name != "c") || !found && !errors.Is(err, config.ErrUsage) {
+			t.Errorf("%s: found %v, %v", word, n, err)
+		}
 	}
 }
 
@@ -60,7 +49,7 @@ func TestLeaveRefusesOtherNode(t *testing.T) {
 	p := new(probe.Prober)
 	p.Config.Endpoints = []string{"http://a"}
 	for name, refused := range map[string]bool{"a": false, "b": true, "c": true} {
-		if n, err := (&removal{prober: p, name: name, leave: true}).find(r); (n == nil) != refused || errors.Is(err, config.ErrUsage) != refused {
+		if n, err := (&removal{prober: p, name: name, leave: true}).find(t.Context(), r, noLinks); n.Name != name || errors.Is(err, config.ErrUsage) != refused {
 			t.Errorf("%s: found %v, %v", name, n, err)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
 )
 
 const (
@@ -19,25 +18,22 @@ const (
 	restartTime = 5 * time.Second
 )
 
-// Verb is the kind of a Change.
-type Verb int
+// Verb is a change of the members. Its value is the format of its evidence, for the member's ID and its Node.
+type Verb string
 
 // The verbs.
 const (
-	Remove  Verb = iota + 1
-	Demote       // a voter becomes a standby
-	Promote      // a standby becomes a voter
+	Remove  Verb = "member %x was removed, because its Kubernetes Node %s was deleted and it is down"
+	Demote  Verb = "member %x serves without a vote, because its Kubernetes Node %s was deleted"
+	Promote Verb = "member %x has its vote again, because its Kubernetes Node %s is back or the cluster is safer with that vote"
 )
 
-// member is what the leader knows about a member.
+// member is what the leader knows about a member. Times count steps, so that a stall of the leader does not count.
 type member struct {
-	id             uint64
-	votes, standby bool // a learner that is about to get its vote has neither
-	leads, started bool
-
+	clusterspec.Member
+	seen    int64 // the revision at which this leader first saw it
 	hasNode bool
-	gone    bool          // it has had a Node, which was deleted
-	deleted time.Duration // how long it has been gone
+	deleted time.Duration // how long ago its Node was deleted; 0 if it has one, or never had one
 	down    time.Duration // 0 while it is connected
 }
 
@@ -46,77 +42,102 @@ func allDeleted(members []member) bool {
 	return !slices.ContainsFunc(members, func(m member) bool { return m.hasNode })
 }
 
-// votes counts a cluster's votes, and those among them whose Nodes are gone.
-type votes struct{ all, gone int }
-
-func tally(members []member, witnesses int) votes {
-	v := votes{all: witnesses}
-	for _, m := range members {
-		if m.votes {
-			v.all++
-		}
-		if m.votes && m.gone {
-			v.gone++
-		}
-	}
-	return v
+func count[T any](all []T, is func(T) bool) int {
+	return len(all) - len(slices.DeleteFunc(slices.Clone(all), is))
 }
 
-func (v votes) withGone() votes { return votes{v.all + 1, v.gone + 1} }
+func (c Cluster) has(id uint64) bool {
+	return slices.ContainsFunc(c.Members, func(m clusterspec.Member) bool { return m.ID == id })
+}
+
+// isComplete reports whether so many voters are the cluster's size. Where the settings differ, the lowest counts that
+// the cluster has not outgrown. Without any, an odd number of votes from three on is complete.
+func (c Cluster) isComplete(voters int) bool {
+	if votes := voters + c.Witnesses; len(c.Sizes()) == 0 {
+		return votes >= 3 && votes%2 == 1
+	}
+	return slices.Contains(c.Sizes(), voters)
+}
+
+// hasRoom reports whether the cluster has a further place when so many are taken.
+func (c Cluster) hasRoom(taken int) bool {
+	return !c.isComplete(taken) && (len(c.Sizes()) == 0 || taken < slices.Max(c.Sizes()))
+}
+
+// CheckReturn returns ErrStaysOut unless the removed member former may join again from its present URLs.
+func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine bool) error {
+	l := all[former.ID]
+	isThere := func(m clusterspec.Member) bool { return overlaps(m.PeerURLs, former.PeerURLs) }
+	others := slices.DeleteFunc(slices.Clone(c.Members), func(m clusterspec.Member) bool { return isThere(m) && !started(m) })
+	switch {
+	case !all.MayReturn(former.ID) && l.Replaced.IsZero(), c.has(former.ID):
+		return ErrStaysOut.Errorf("this node stays out, because a person or a recovery has removed it")
+	case !all.MayReturn(former.ID), all.isReplaced(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(len(others)):
+		return ErrStaysOut.Errorf("this node stays out, because its Node %s was deleted, and another machine has taken its place", l.Node)
+	case !sameMachine && !overlaps(l.PeerURLs, former.PeerURLs):
+		return ErrStaysOut.Errorf("this node stays out, because its data comes from another machine")
+	}
+	return nil
+}
+
+// isReplaced reports whether the cluster has the successor of a removed member, or is complete without it.
+func (all Links) isReplaced(id uint64, c Cluster) bool {
+	succeeds := func(m clusterspec.Member) bool {
+		return started(m) && strings.EqualFold(cmp.Or(all[m.ID].Node, m.Name), all[id].Node)
+	}
+	return slices.ContainsFunc(c.Members, succeeds) || c.isComplete(count(c.Members, func(m clusterspec.Member) bool { return !m.Learner }))
+}
 
 // isSafe reports whether the members without a Node should vote: each lets the cluster survive a
 // further failure, and the others have a majority when all of them are switched off.
-func (v votes) isSafe() bool { return v.all%2 == 1 && v.all-v.gone > v.all/2 }
+func isSafe(votes, gone int) bool { return votes%2 == 1 && votes-gone > votes/2 }
 
 // next returns the change to make now, if there is one. Only a member that is down is removed.
-func next(members []member, witnesses int) (_ Verb, id uint64) {
+func next(members []member, c Cluster) (_ Verb, id uint64) {
 	if allDeleted(members) {
-		return 0, 0
+		return "", 0
 	}
-	departing := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.deleted < settleTime || !m.started })
-	slices.SortStableFunc(departing, byDeparture)
+	departing := slices.DeleteFunc(slices.Clone(members), func(m member) bool { return m.deleted < settleTime || !started(m.Member) })
+	rank := func(m member) uint64 { return m.ID - c.Leader - 1 } // wraps around, so that the leader is last
+	slices.SortFunc(departing, func(a, b member) int { return cmp.Or(cmp.Compare(b.down, a.down), cmp.Compare(rank(a), rank(b))) })
 	if len(departing) > 0 && departing[0].down >= restartTime {
-		return Remove, departing[0].id
+		return Remove, departing[0].ID
 	}
-	now := tally(members, witnesses)
+	isVoter := func(m member) bool { return !m.Learner }
+	votes, gone := count(members, isVoter)+c.Witnesses, count(members, func(m member) bool { return isVoter(m) && m.deleted > 0 })
+	taken := count(members, func(m member) bool { return !m.Standby }) // a learner is about to vote
 	for _, m := range members {
-		serves := m.standby && m.started && m.down == 0
-		if serves && (!m.gone || now.withGone().isSafe()) {
-			return Promote, m.id
+		serves := m.Standby && started(m.Member) && m.down == 0
+		if serves && (m.deleted == 0 || isSafe(votes+1, gone+1)) && c.hasRoom(taken) {
+			return Promote, m.ID
 		}
 	}
-	settled := votes{all: now.all, gone: tally(departing, 0).gone}
-	if i := slices.IndexFunc(departing, func(m member) bool { return m.votes }); i >= 0 && !settled.isSafe() {
-		return Demote, departing[i].id
+	if i := slices.IndexFunc(departing, isVoter); i >= 0 && !isSafe(votes, count(departing, isVoter)) {
+		return Demote, departing[i].ID
 	}
-	return 0, 0
+	return "", 0
 }
 
-// byDeparture puts the member that has been down the longest first, and the leader last.
-func byDeparture(a, b member) int {
-	switch {
-	case a.leads:
-		return 1
-	case b.leads:
-		return -1
-	}
-	return cmp.Compare(b.down, a.down)
+// isNode reports whether n is on the machine of member m. The name alone proves nothing once the machine's addresses are known.
+// A kubelet that registers its Node again sets no label for the role.
+func (l link) isNode(m clusterspec.Member, name string, n node) bool {
+	isPeer := func(address string) bool { return hasHost(m, address) }
+	isSame := n.created == l.Created || overlaps(n.ips, l.IPs) || slices.ContainsFunc(n.ips, isPeer)
+	hasName := len(l.IPs) == 0 && (name == l.Node || strings.EqualFold(name, m.Name))
+	return name == l.Node && isSame || n.ControlPlane && (hasName || slices.ContainsFunc(n.Addresses, isPeer))
 }
 
-// runsOn reports whether a member is on the machine of the control plane Node with this name.
-func runsOn(m clusterspec.Member, name string, node kubemeta.Node) bool {
-	isPeer := func(address string) bool {
-		return slices.ContainsFunc(m.PeerURLs, func(peer string) bool {
-			u, err := url.Parse(peer)
-			return err == nil && sameHost(u.Hostname(), address)
-		})
-	}
-	return node.ControlPlane && (strings.EqualFold(m.Name, name) || slices.ContainsFunc(node.Addresses, isPeer))
+func hasHost(m clusterspec.Member, host string) bool {
+	ip := net.ParseIP(host)
+	return slices.ContainsFunc(m.PeerURLs, func(peer string) bool {
+		u, err := url.Parse(peer)
+		return err == nil && (strings.EqualFold(u.Hostname(), host) || ip != nil && ip.Equal(net.ParseIP(u.Hostname())))
+	})
 }
 
-func sameHost(a, b string) bool {
-	if ip := net.ParseIP(a); ip != nil {
-		return ip.Equal(net.ParseIP(b))
-	}
-	return strings.EqualFold(a, b)
+// started is false for a member that has never been up, such as the one of an interrupted return.
+func started(m clusterspec.Member) bool { return m.Name != "" }
+
+func overlaps(a, b []string) bool {
+	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
 }

@@ -1,7 +1,7 @@
 package departure
 
 import (
-	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,22 +15,30 @@ func TestReleasedLinks(t *testing.T) {
 		".keelson/nodes/a1": `{"node":"a","removed":"2027-01-02T03:04:05Z"}`,
 		".keelson/nodes/b2": `{"node":"b","rejoined":"2027-01-02T03:04:05Z"}`,
 	}
-	from, to := &memory{keys: keys{}}, &memory{keys: keys{}}
+	from, to := newMemory(), newMemory()
 	for key, value := range stored {
 		from.put(key, value)
 	}
+	links, err := Read(t.Context(), from.txn)
+	testaid.Must(t, err)
 	at := time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)
-	links, err := readLinks(t.Context(), from)
-	if want := (map[uint64]link{0xa1: {Node: "a", Removed: at}, 0xb2: {Node: "b", Rejoined: at}}); err != nil || !maps.Equal(links, want) {
-		t.Errorf("got %v, %v; want %v", links, err, want)
+	if a, b := links[0xa1], links[0xb2]; a.Node != "a" || !a.Removed.Equal(at) || b.Node != "b" || !b.Rejoined.Equal(at) {
+		t.Errorf("got %v", links)
 	}
-	if node, err := MayReturn(t.Context(), from, clusterspec.Member{ID: 0xa1}, nil); err != nil || node != "a" {
-		t.Errorf("the removed member returns for the Node %q: %v", node, err)
+	testaid.Must(t, links.CheckReturn(Cluster{Sizes: func() []int { return []int{3} }}, clusterspec.Member{ID: 0xa1}, true))
+	for id, l := range links {
+		l.stored = nil
+		testaid.Must(t, l.write(t.Context(), to.txn, id))
 	}
-	testaid.Must(t, writeLinks(t.Context(), to, nil, links))
 	for key, value := range stored {
 		if again := to.keys[key].GetValue(); string(again) != value {
 			t.Errorf("the format of %s has changed: %s", key, again)
 		}
+	}
+
+	// That release lets a machine return if its record has "removed".
+	testaid.Must(t, links.DeclareGone(t.Context(), from.txn, clusterspec.Member{ID: 0xa1}, false))
+	if value := string(from.keys[".keelson/nodes/a1"].Value); strings.Contains(value, `"removed"`) {
+		t.Errorf("a member that is gone has the record %s", value)
 	}
 }

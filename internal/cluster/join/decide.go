@@ -2,15 +2,17 @@ package join
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/pkg/printable"
 )
 
@@ -63,6 +65,9 @@ type situation struct {
 	clusterspec.View
 	hasData bool // of any kind
 	seated  bool // the member has last run on this machine
+
+	links  departure.Links // only with Replace
+	unread error           // why links is empty
 }
 
 func (s situation) isNode() bool { return s.Own.ID != 0 }
@@ -78,13 +83,16 @@ func (s situation) isHere(m clusterspec.Member) bool { return slices.Contains(m.
 
 func (s situation) hasMoved() bool { return len(s.Own.PeerURLs) > 0 && !s.isHere(s.Own) }
 
-// members returns those of the best list for which keep holds.
-func (s situation) members(keep func(clusterspec.Member) bool) []clusterspec.Member {
-	all := s.Members
-	if all == nil {
-		all = s.Known
+// listed returns the best list of the members.
+func (s situation) listed() []clusterspec.Member {
+	if s.Members == nil {
+		return s.Known
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(m clusterspec.Member) bool { return !keep(m) })
+	return s.Members
+}
+
+func (s situation) members(keep func(clusterspec.Member) bool) []clusterspec.Member {
+	return slices.DeleteFunc(slices.Clone(s.listed()), func(m clusterspec.Member) bool { return !keep(m) })
 }
 
 func isVoter(m clusterspec.Member) bool { return !m.Learner }
@@ -252,21 +260,40 @@ func (s situation) errNoMajority() error {
 		"If they are lost for good, run keelson join --recover on %s only", labels(down), label(s.members(s.isUp)[0]))
 }
 
-// removals returns the members that the operator has named, if the job can succeed without them.
-func (s situation) removals(job Job) ([]clusterspec.Member, error) {
-	isGone := func(m clusterspec.Member) bool {
-		keeps := job != JobAdd && s.isOwn(m) // after a first run, this node may have the name
-		return !keeps && !s.isHere(m) && slices.ContainsFunc(s.Replace, func(word string) bool { return isNamed(m, word) })
+// named returns the members on other machines that --replace names, including removed ones that could return.
+// A node that has joined tolerates unknown names, so that the command can be repeated after their records have expired.
+func (s situation) named(job Job) (gone []clusterspec.Member, unknown []string, _ error) {
+	for _, word := range s.Replace {
+		m, err := s.links.Find(s.listed(), word, true)
+		isSelf := s.isHere(m) || job != JobAdd && s.isOwn(m) // after a first run, this node may have the name
+		switch {
+		case errors.Is(err, departure.ErrUnknown) && job != JobAdd && s.unread == nil:
+			unknown = append(unknown, word)
+		case err != nil:
+			return nil, nil, errors.Join(fmt.Errorf("--replace: %w. Correct the name, or omit the flag", err), s.unread)
+		case hasID(gone, m.ID):
+		case hasID(s.listed(), m.ID) && !isSelf, !hasID(s.listed(), m.ID) && s.links.MayReturn(m.ID):
+			gone = append(gone, m)
+		}
 	}
-	gone := s.members(isGone)
+	return gone, unknown, nil
+}
+
+func hasID(members []clusterspec.Member, id uint64) bool {
+	return slices.ContainsFunc(members, func(m clusterspec.Member) bool { return m.ID == id })
+}
+
+// checkRemovals returns why the job cannot succeed without the members that are gone.
+func (s situation) checkRemovals(job Job, gone []clusterspec.Member) error {
+	isGone := func(m clusterspec.Member) bool { return hasID(gone, m.ID) }
 	if i := slices.IndexFunc(gone, s.isUp); i >= 0 {
-		return nil, ErrMemberUp.Errorf("%s is running. Join without --replace, and then delete its Node and switch it off", label(gone[i]))
+		return ErrMemberUp.Errorf("%s is running. Join without --replace, and then delete its Node and switch it off", label(gone[i]))
 	}
 	if len(gone) > 0 && !s.isLed() {
-		return nil, s.checkLeader()
+		return s.checkLeader()
 	}
 	if job != JobAdd {
-		return gone, nil
+		return nil
 	}
 	blocking := s.members(func(m clusterspec.Member) bool { return !isGone(m) && !s.isHere(m) && !s.isUp(m) })
 	voters := s.members(func(m clusterspec.Member) bool { return isVoter(m) && !isGone(m) })
@@ -274,16 +301,11 @@ func (s situation) removals(job Job) ([]clusterspec.Member, error) {
 	pilesUp := clusterspec.PilesUp(len(voters), len(blocking)) || len(voters) == 2 // beside a witness, a third vote needs both
 	for _, m := range blocking {
 		if m.Learner || pilesUp && !takesOver {
-			return nil, ErrMemberDown.Errorf("%s is down. Start it, or if it is gone for good, add --replace=%s",
+			return ErrMemberDown.Errorf("%s is down. Start it, or if it is gone for good, add --replace=%s",
 				label(m), shellquote.Word(label(m)))
 		}
 	}
-	return gone, nil
-}
-
-func isNamed(m clusterspec.Member, word string) bool {
-	hasHost := func(peer string) bool { return peer == word || hostOf(peer) == word }
-	return strings.EqualFold(m.Name, word) || strconv.FormatUint(m.ID, 16) == word || slices.ContainsFunc(m.PeerURLs, hasHost)
+	return nil
 }
 
 // size returns the cluster-size for a node that has configured. An even number of voters is usually a replacement in progress.
@@ -295,8 +317,9 @@ func (s situation) size(job Job, configured int) int {
 	if job == JobAdd || configured == 0 && !s.Serving {
 		configured = cmp.Or(s.Size, configured)
 	}
-	if configured == 0 {
-		return 0
+	hasWitness := s.Settings["witness"] != "" && s.Settings["witness"] != witness.None
+	if configured == 0 || job == JobAdd && configured == 2 && hasWitness { // so is a third node beside a witness
+		return configured
 	}
 	return max(configured, voters-1+voters%2)
 }

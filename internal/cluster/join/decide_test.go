@@ -1,13 +1,18 @@
 package join
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -55,6 +60,13 @@ func situationOf(words string) (s situation) {
 			s.Damage = errors.New("the Raft log is lost")
 		case "doubt":
 			s.Doubt = errors.New("10.0.0.1:2380 has a different token")
+		case "departed":
+			s.Members = all[:2]
+			record := &mvccpb.KeyValue{Key: []byte(".keelson/nodes/3"), Value: []byte(value)}
+			s.links, s.unread = departure.Read(context.Background(), func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
+				got := &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{record}}}
+				return &pb.TxnResponse{Responses: []*pb.ResponseOp{{Response: got}}}, nil
+			})
 		case "--replace":
 			s.Replace = []string{value}
 		default:
@@ -78,7 +90,10 @@ func TestJobs(t *testing.T) {
 		{words: "led --new", job: JobAdd},
 		{words: "led --recover", job: JobAdd},
 		{words: "led elsewhere", refusal: ErrMemberDown},
-		{words: "led elsewhere --replace=typo", refusal: ErrMemberDown},
+		{words: "led elsewhere --replace=typo", refusal: departure.ErrUnknown},
+		{words: "led member serving --replace=typo", job: JobKeep},
+		{words: `led elsewhere departed={"node":"cp3","removed":"2027-01-01T00:00:00Z"} --replace=cp3`, job: JobAdd, gone: "cp3"},
+		{words: `led elsewhere departed={"gone":"cp3"} --replace=cp3`, job: JobAdd},
 		{words: "led elsewhere --replace=CP3", job: JobAdd, gone: "cp3"},
 		{words: "led elsewhere --replace=10.0.0.3", job: JobAdd, gone: "cp3"},
 		{words: "led elsewhere --replace=cp2", refusal: ErrMemberUp},
@@ -125,10 +140,13 @@ func TestJobs(t *testing.T) {
 		var gone []clusterspec.Member
 		job, err := s.job()
 		if err == nil {
-			gone, err = s.removals(job)
+			gone, _, err = s.named(job)
+		}
+		if err == nil {
+			err = s.checkRemovals(job, gone)
 		}
 		if err != nil {
-			job = ""
+			job, gone = "", nil
 			fmt.Fprintf(&said, "# %s\n%v\n", tt.words, err)
 		}
 		if job != tt.job || labels(gone) != tt.gone || errors.Is(err, tt.refusal) != (err != nil) {
@@ -136,6 +154,17 @@ func TestJobs(t *testing.T) {
 		}
 	}
 	testaid.Transcript(t, said.String())
+}
+
+// TestSizeOfThirdNode: beside a witness, a third node usually replaces one of the two.
+func TestSizeOfThirdNode(t *testing.T) {
+	for witness, want := range map[string]int{"": 3, "none": 3, "s3://bucket/site": 2} {
+		s := situationOf("led removed")
+		s.Size, s.Settings = 2, map[string]string{"witness": witness}
+		if got := s.size(JobAdd, 0); got != want {
+			t.Errorf("witness %q: the size is %d, want %d", witness, got, want)
+		}
+	}
 }
 
 func FuzzPeerURL(f *testing.F) {

@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -31,6 +32,7 @@ type Peers interface {
 	Look(ctx context.Context, own, peerURLs []string) (clusterspec.View, error)
 	State(ctx context.Context, peerURL string) (running, serving bool)
 	Remove(ctx context.Context, leader clusterspec.Member, id uint64) error
+	Data(leader clusterspec.Member) (departure.KV, error)
 }
 
 // Plan makes this machine a node of its cluster, and points Kubernetes at it.
@@ -47,6 +49,7 @@ type Plan struct {
 
 	network network
 	peers   Peers
+	data    departure.KV        // the leader's; only with Replace
 	asked   time.Time           // when checkLife last ended
 	request *memberfile.Request // of a running recovery
 }
@@ -101,12 +104,15 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 	if p.Job, err = p.job(); err != nil {
 		return err
 	}
-	gone, err := p.removals(p.Job)
+	gone, unknown, err := p.named(p.Job)
 	if err != nil {
 		return err
 	}
-	if len(gone) < len(p.Replace) {
-		p.Notes = append(p.Notes, "--replace names a member that is not on another machine, or no longer exists.")
+	if err := p.checkRemovals(p.Job, gone); err != nil {
+		return err
+	}
+	for _, word := range unknown {
+		p.Notes = append(p.Notes, fmt.Sprintf("WARNING: --replace has no effect, because no present or former member is named %q.", word))
 	}
 	p.Waiting = p.Job == JobFound && !p.grows() || p.Job == JobKeep && !p.hasMajority()
 	if p.leavesPair(p.Job) {
@@ -147,6 +153,12 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	}
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return p.network.local(ctx, url) == p.OwnURL }) {
 		p.Own.PeerURLs = []string{p.OwnURL} // the list may have a name for it
+	}
+	if len(p.Replace) > 0 && p.isLed() {
+		if p.data, err = p.peers.Data(p.Leader); err != nil {
+			return err
+		}
+		p.links, p.unread = departure.Read(ctx, p.data) // an alarm must not prevent the removal of a member
 	}
 	p.seated = memberfile.IsHere(p.Host, p.DataDir)
 	p.hasData = p.isNode() || p.Damage != nil

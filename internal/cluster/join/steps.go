@@ -47,7 +47,7 @@ func remove(path string) error {
 
 func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
 	for _, m := range gone {
-		p.add("remove the member "+label(m), func(ctx context.Context) error { return p.removeMember(ctx, m.ID) })
+		p.planRemoval(m)
 	}
 	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
 	takesSeat := p.Job != JobAdd && p.hasMoved() && !p.seated
@@ -115,6 +115,19 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	return nil
 }
 
+func (p *Plan) planRemoval(m clusterspec.Member) {
+	isPresent, text := hasID(p.listed(), m.ID), "remove the member "+label(m)
+	if !isPresent {
+		text = "keep " + label(m) + " out, which was removed with its Node"
+	}
+	p.add(text, func(ctx context.Context) error {
+		if err := p.links.DeclareGone(ctx, p.data, m, isPresent); err != nil || !isPresent {
+			return err
+		}
+		return p.removeMember(ctx, m.ID)
+	})
+}
+
 // removeMember waits for a leader that has not been connected to the others for long enough, as after an election.
 func (p *Plan) removeMember(ctx context.Context, id uint64) error {
 	for began := time.Now(); ; {
@@ -168,6 +181,9 @@ func (p *Plan) planAdd() error {
 		if here, there := p.Sides[0], p.Sides[1]; there.Revision > 0 && (here.Revision > there.Revision || here.Left(there)) {
 			p.Notes = append(p.Notes, "The revision goes back, so restart k3s or kube-apiserver on this machine afterwards.")
 		}
+	}
+	if memberfile.Load(p.DataDir).Former != 0 { // the cluster may refuse the removed member that it has been
+		p.add("let this machine join as a new node", func(context.Context) error { return memberfile.Return(p.DataDir, 0) })
 	}
 	text := "enable keelson, and join " + labels(p.members(p.isUp)) + " at " + p.OwnURL
 	if former := p.members(p.isHere); len(former) > 0 {

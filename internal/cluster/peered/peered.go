@@ -29,5 +29,6 @@ type Node interface {
 	History() uint64
 	MovedTo() []string
 	Departures() []string
+	Newest() []uint64
 	ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
 }
