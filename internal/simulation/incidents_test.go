@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,6 +12,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // incident is a fault or a procedure. It may leave the site unhealthy, because the operator then follows the advice.
@@ -60,6 +64,7 @@ var incidents = []incident{
 	{"retired-boots", 14, (*actor).retiredBoots, hasRetired, machines},
 	{"retired-beside-reboot", 6, (*actor).retiredBesideReboot, hasReplaced, calm},
 	{"retired-beside-join", 6, (*actor).retiredBesideJoin, hasReplaced, calm},
+	{"refused-return", 2, (*actor).refusedReturn, canShrink, calm},
 	{"old-nodes-return", 6, (*actor).oldNodesReturn, hasOutlived, calm},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
 
@@ -545,6 +550,26 @@ func (a *actor) retiredBesideJoin() {
 	a.pause(20 * time.Second)
 	a.expectRetiredOut()
 	a.await(replaced)
+}
+
+// refusedReturn declares a machine gone by mistake, perhaps just after it has begun to rejoin. The operator then adds it again.
+func (a *actor) refusedReturn() {
+	m := a.take()
+	a.powerOff(m)
+	a.clients.deleteNode(m)
+	a.sleep(20 * time.Second)
+	if a.maybe() {
+		id, _, err := raftlog.Identify(m.dataDir())
+		check(errors.Join(err, memberfile.Return(m.dataDir(), id.Node)))
+	}
+	if _, ok := a.serving().run("member", "remove", m.peerURL()); !ok {
+		a.fail(ruleAdvice, "a removed member cannot be declared gone")
+	}
+	m.boot()
+	a.sleep(30 * time.Second)
+	if out, _ := m.quietly("status"); !strings.Contains(out, "stays out") || m.service != nil {
+		a.fail(ruleGone, "%s was declared gone, and its status is: %s", m, out)
+	}
 }
 
 // expectRetiredOut boots the machines that have been retired so far. None may get new data.

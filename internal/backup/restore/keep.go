@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/listing"
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -134,6 +135,9 @@ func Empty(dir string) error {
 		if err := errors.Join(os.RemoveAll(filepath.Join(dir, name)), durable.Sync(dir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+	}
+	if memberfile.Load(dir).Former != 0 { // the cluster may refuse the removed member that the node has been
+		return memberfile.Return(dir, 0)
 	}
 	return nil
 }

@@ -91,7 +91,8 @@ func TestSharedName(t *testing.T) {
 func TestRemovalRefusesTwoClusters(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a"}}, Problems: []health.Problem{{Code: "other-cluster"}}}
 	for _, name := range []string{"a", "b"} {
-		if _, err := (&removal{name: name}).find(r); err == nil || !strings.Contains(err.Error(), "only one cluster") {
+		_, err := (&removal{name: name}).find(t.Context(), r, noLinks)
+		if err == nil || !strings.Contains(err.Error(), "only one cluster") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -100,7 +101,8 @@ func TestRemovalRefusesTwoClusters(t *testing.T) {
 func TestRemovalOfWitness(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a", Witness: &health.Witness{Location: "/mnt/w"}}}}
 	for name, want := range map[string]bool{"witness": true, "/mnt/w/": true, "b": false} {
-		if _, err := (&removal{name: name}).find(r); errors.Is(err, config.ErrUsage) != want {
+		_, err := (&removal{prober: new(probe.Prober), name: name}).find(t.Context(), r, noLinks)
+		if !errors.Is(err, config.ErrUsage) || strings.Contains(err.Error(), "--witness=none") != want {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

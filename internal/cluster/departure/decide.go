@@ -37,12 +37,14 @@ type member struct {
 	down    time.Duration // 0 while it is connected
 }
 
+func (m member) votes() bool { return !m.Learner }
+
 // allDeleted reports that no member has kept its Node. That is an accident, and says nothing about the machines.
 func allDeleted(members []member) bool {
 	return !slices.ContainsFunc(members, func(m member) bool { return m.hasNode })
 }
 
-func count[T any](all []T, is func(T) bool) int {
+func count(all []member, is func(member) bool) int {
 	return len(all) - len(slices.DeleteFunc(slices.Clone(all), is))
 }
 
@@ -71,8 +73,8 @@ func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine b
 	others := slices.DeleteFunc(slices.Clone(c.Members), func(m clusterspec.Member) bool { return isThere(m) && !started(m) })
 	switch {
 	case !all.MayReturn(former.ID) && l.Replaced.IsZero(), c.has(former.ID):
-		return ErrStaysOut.Errorf("this node stays out, because a person or a recovery has removed it")
-	case !all.MayReturn(former.ID), all.isReplaced(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(len(others)):
+		return ErrStaysOut.Errorf("this node stays out, because a person or a recovery has removed it, or a member has taken its name")
+	case !all.MayReturn(former.ID), all.hasSuccessor(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(len(others)):
 		return ErrStaysOut.Errorf("this node stays out, because its Node %s was deleted, and another machine has taken its place", l.Node)
 	case !sameMachine && !overlaps(l.PeerURLs, former.PeerURLs):
 		return ErrStaysOut.Errorf("this node stays out, because its data comes from another machine")
@@ -80,12 +82,11 @@ func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine b
 	return nil
 }
 
-// isReplaced reports whether the cluster has the successor of a removed member, or is complete without it.
-func (all Links) isReplaced(id uint64, c Cluster) bool {
-	succeeds := func(m clusterspec.Member) bool {
+// hasSuccessor reports whether a member has the Node of a removed one, as it has after a return.
+func (all Links) hasSuccessor(id uint64, c Cluster) bool {
+	return slices.ContainsFunc(c.Members, func(m clusterspec.Member) bool {
 		return started(m) && strings.EqualFold(cmp.Or(all[m.ID].Node, m.Name), all[id].Node)
-	}
-	return slices.ContainsFunc(c.Members, succeeds) || c.isComplete(count(c.Members, func(m clusterspec.Member) bool { return !m.Learner }))
+	})
 }
 
 // isSafe reports whether the members without a Node should vote: each lets the cluster survive a
@@ -103,8 +104,7 @@ func next(members []member, c Cluster) (_ Verb, id uint64) {
 	if len(departing) > 0 && departing[0].down >= restartTime {
 		return Remove, departing[0].ID
 	}
-	isVoter := func(m member) bool { return !m.Learner }
-	votes, gone := count(members, isVoter)+c.Witnesses, count(members, func(m member) bool { return isVoter(m) && m.deleted > 0 })
+	votes, gone := count(members, member.votes)+c.Witnesses, count(members, func(m member) bool { return m.votes() && m.deleted > 0 })
 	taken := count(members, func(m member) bool { return !m.Standby }) // a learner is about to vote
 	for _, m := range members {
 		serves := m.Standby && started(m.Member) && m.down == 0
@@ -112,7 +112,7 @@ func next(members []member, c Cluster) (_ Verb, id uint64) {
 			return Promote, m.ID
 		}
 	}
-	if i := slices.IndexFunc(departing, isVoter); i >= 0 && !isSafe(votes, count(departing, isVoter)) {
+	if i := slices.IndexFunc(departing, member.votes); i >= 0 && !isSafe(votes, count(departing, member.votes)) {
 		return Demote, departing[i].ID
 	}
 	return "", 0

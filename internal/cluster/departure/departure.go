@@ -86,30 +86,31 @@ func (t *Tracker) Step(ctx context.Context, kv KV, c Cluster) (o Outcome, _ erro
 	o.Evidence = fmt.Sprintf(string(o.Verb), o.ID, links[o.ID].Node)
 	for i, id := range links.newestFirst() {
 		l := links[id]
-		switch m, isMember := t.members[id]; {
-		case !isMember && links.MayReturn(id) && links.isReplaced(id, c):
+		m, isMember := t.members[id]
+		switch {
+		case !isMember && links.MayReturn(id) && c.isComplete(count(members, member.votes)):
 			l.Removed, l.Replaced = time.Time{}, time.Now()
 		case !isMember:
 		case o.Verb == Remove && o.ID == id: // before the removal, so that the node can always learn the reason
 			l.Removed = cmp.Or(l.Removed, time.Now())
-		case !m.Learner && allDeleted(members):
+		case m.votes() && allDeleted(members):
 			l.Node, l.IPs, l.Removed = "", nil, time.Time{}
 		case m.down == 0 || m.down >= restartTime: // a removal has failed, and a later one by a person must not count as keelson's
 			l.Removed = time.Time{}
 		}
-		if c.has(id) {
+		if isMember {
 			o.Newest = append(o.Newest, id)
 		}
-		if !c.has(id) && i >= len(o.Newest)+maxFormer {
+		isObsolete := i >= len(o.Newest)+maxFormer || links.MayReturn(id) && links.hasSuccessor(id, c)
+		if !isMember && isObsolete {
 			drop := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: l.stored.Key}}
-			_, err = kv(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: drop}}})
-		} else {
-			err = l.write(ctx, kv, id)
+			_, _ = kv(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: drop}}}) // the next step tries again
+			continue
 		}
-		if err != nil {
+		if err := l.write(ctx, kv, id); err != nil {
 			return Outcome{}, err
 		}
-		if note := l.describe(id, t.members[id]); note != "" {
+		if note := l.describe(id, m); note != "" {
 			o.Notes = append(o.Notes, note)
 		}
 	}

@@ -141,6 +141,9 @@ func TestDepartures(t *testing.T) {
 		if last := w.changes[max(0, len(w.changes)-1):]; len(last) > 0 && strings.ContainsAny(last[0], "-vs") && len(notes) == 0 {
 			t.Errorf("%s: status does not show %s", name, last)
 		}
+		if shown := strings.Join(notes, " "); strings.Contains(shown, "stays out") && !strings.Contains(tt.changes, "x") && strings.Contains(tt.changes, "s") {
+			t.Errorf("%s: status says of a machine that is back: %s", name, shown)
+		}
 		if w.st.revision > 30 {
 			t.Errorf("%s: an idle leader writes", name)
 		}

@@ -181,9 +181,8 @@ func (p *Plan) planAdd() error {
 		if here, there := p.Sides[0], p.Sides[1]; there.Revision > 0 && (here.Revision > there.Revision || here.Left(there)) {
 			p.Notes = append(p.Notes, "The revision goes back, so restart k3s or kube-apiserver on this machine afterwards.")
 		}
-	}
-	if memberfile.Load(p.DataDir).Former != 0 { // the cluster may refuse the removed member that it has been
-		p.add("let this machine join as a new node", func(context.Context) error { return memberfile.Return(p.DataDir, 0) })
+	} else if memberfile.Load(p.DataDir).Former != 0 { // it has already set its database aside
+		p.add("let this machine join as a new node", func(context.Context) error { return restore.Empty(p.DataDir) })
 	}
 	text := "enable keelson, and join " + labels(p.members(p.isUp)) + " at " + p.OwnURL
 	if former := p.members(p.isHere); len(former) > 0 {
