@@ -307,7 +307,8 @@ var codeTable = []struct {
 		},
 		{
 			CodeNoVote, problem, "A node serves without a vote, because its Kubernetes Node was deleted.",
-			"Restart its kubelet to register the Node again, or remove the member to retire it.", "join.md#a-node-that-is-deleted-by-mistake",
+			"Restart its kubelet to register the Node again, or remove the member to retire it.",
+			"join.md#a-node-that-is-deleted-by-mistake",
 		},
 		{
 			CodeNotMember, problem, "A node is missing from its own member list.",

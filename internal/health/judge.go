@@ -171,8 +171,9 @@ func (r *Report) judgeFormation() {
 	for i := range r.Nodes {
 		if n := &r.Nodes[i]; n.Standby && n.Serving {
 			r.add(CodeNoVote, n, n.Label()+" has no vote, because its Kubernetes Node was deleted, so it cannot stand in for a node that fails.",
-				"To keep the machine, restart its kubelet or k3s, which registers the Node again. It gets its vote back only while the cluster "+
-					"has fewer voters than its --cluster-size. To retire it, switch it off now, and run: keelson member remove "+n.ID)
+				"To keep the machine, restart its kubelet or k3s, which registers the Node again. "+
+					"It gets its vote back only while the cluster has fewer voters than its --cluster-size. "+
+					"To retire it, switch it off now, and run: keelson member remove "+n.ID)
 		}
 	}
 	r.judgeSize()

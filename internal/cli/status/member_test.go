@@ -49,7 +49,8 @@ func TestLeaveRefusesOtherNode(t *testing.T) {
 	p := new(probe.Prober)
 	p.Config.Endpoints = []string{"http://a"}
 	for name, refused := range map[string]bool{"a": false, "b": true, "c": true} {
-		if n, err := (&removal{prober: p, name: name, leave: true}).find(t.Context(), r, noLinks); n.Name != name || errors.Is(err, config.ErrUsage) != refused {
+		n, err := (&removal{prober: p, name: name, leave: true}).find(t.Context(), r, noLinks)
+		if n.Name != name || errors.Is(err, config.ErrUsage) != refused {
 			t.Errorf("%s: found %v, %v", name, n, err)
 		}
 	}

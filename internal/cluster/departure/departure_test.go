@@ -105,12 +105,13 @@ func TestDepartures(t *testing.T) {
 		"declared gone afterwards":   {"size:3 join:123 node:123 off:3 delete:3 pause declare:3 boot:3", "-3 x3"},
 		"a person and the leader":    {"size:3 join:123 node:123 off:3 delete:3 race:3 pause remove:3 boot:3", "x3"},
 
-		"replaced":                       {"size:3 join:1234 node:1234 delete:3 pause off:3 pause kubelet:3 boot:3", "v3 -3 x3"},
-		"replaced, by an older record":   {"size:3 join:124 node:124 age:3 boot:3", "x3"},
-		"in the next replacement":        {"size:3 join:1234 node:1234 off:3 delete:3 pause join:5 boot:3", "v3 -3 x3"},
-		"its successor is a learner":     {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3", "-3 x3"},
-		"that learner has failed":        {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3 remove:4 boot:3", "-3 x3 s3 ^3"},
-		"another machine's place":        {"size:3 join:1234 node:1234 off:3 delete:3 pause off:2 delete:2 pause boot:32", "v3 -3 -2 x3 s2 ^2"},
+		"replaced":                     {"size:3 join:1234 node:1234 delete:3 pause off:3 pause kubelet:3 boot:3", "v3 -3 x3"},
+		"replaced, by an older record": {"size:3 join:124 node:124 age:3 boot:3", "x3"},
+		"in the next replacement":      {"size:3 join:1234 node:1234 off:3 delete:3 pause join:5 boot:3", "v3 -3 x3"},
+		"its successor is a learner":   {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3", "-3 x3"},
+		"that learner has failed":      {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3 remove:4 boot:3", "-3 x3 s3 ^3"},
+		"another machine's place": {"size:3 join:1234 node:1234 off:3 delete:3 pause off:2 delete:2 pause boot:32",
+			"v3 -3 -2 x3 s2 ^2"},
 		"two claims to one place":        {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
 		"a surplus standby's Node":       {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
 		"a learner has the standby's":    {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
@@ -141,7 +142,8 @@ func TestDepartures(t *testing.T) {
 		if last := w.changes[max(0, len(w.changes)-1):]; len(last) > 0 && strings.ContainsAny(last[0], "-vs") && len(notes) == 0 {
 			t.Errorf("%s: status does not show %s", name, last)
 		}
-		if shown := strings.Join(notes, " "); strings.Contains(shown, "stays out") && !strings.Contains(tt.changes, "x") && strings.Contains(tt.changes, "s") {
+		shown := strings.Join(notes, " ")
+		if strings.Contains(shown, "stays out") && !strings.Contains(tt.changes, "x") && strings.Contains(tt.changes, "s") {
 			t.Errorf("%s: status says of a machine that is back: %s", name, shown)
 		}
 		if w.st.revision > 30 {

@@ -84,7 +84,8 @@ func (l link) write(ctx context.Context, kv KV, id uint64) error {
 	key := strconv.AppendUint([]byte(linkPrefix), id, 16)
 	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value}}}}}
 	if l.stored != nil {
-		txn.Compare = []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: l.stored.ModRevision}}}
+		unchanged := &pb.Compare_ModRevision{ModRevision: l.stored.ModRevision}
+		txn.Compare = []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: unchanged}}
 	}
 	done, err := kv(ctx, txn)
 	if err == nil && !done.Succeeded {
