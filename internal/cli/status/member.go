@@ -280,10 +280,7 @@ func (m *removal) try(ctx context.Context) error {
 		return transient{err, true}
 	}
 	defer func() { _ = client.Close() }() // the outcome is known by then
-	return m.remove(ctx, r, client.ActiveConnection())
-}
-
-func (m *removal) remove(ctx context.Context, r *health.Report, conn *grpc.ClientConn) error {
+	conn := client.ActiveConnection()
 	kv := func(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 		return pb.NewKVClient(conn).Txn(ctx, r)
 	}

@@ -260,9 +260,9 @@ func (s situation) errNoMajority() error {
 		"If they are lost for good, run keelson join --recover on %s only", labels(down), label(s.members(s.isUp)[0]))
 }
 
-// named returns the members on other machines that --replace names, including removed ones that could return.
+// removals returns the members on other machines that --replace names, including removed ones that could return.
 // A node that has joined tolerates unknown names, so that the command can be repeated after their records have expired.
-func (s situation) named(job Job) (gone []clusterspec.Member, unknown []string, _ error) {
+func (s situation) removals(job Job) (gone []clusterspec.Member, unknown []string, _ error) {
 	for _, word := range s.Replace {
 		m, err := s.links.Find(s.listed(), word, true)
 		isSelf := s.isHere(m) || job != JobAdd && s.isOwn(m) // after a first run, this node may have the name
@@ -276,7 +276,7 @@ func (s situation) named(job Job) (gone []clusterspec.Member, unknown []string, 
 			gone = append(gone, m)
 		}
 	}
-	return gone, unknown, nil
+	return gone, unknown, s.checkRemovals(job, gone)
 }
 
 func hasID(members []clusterspec.Member, id uint64) bool {

@@ -140,10 +140,7 @@ func TestJobs(t *testing.T) {
 		var gone []clusterspec.Member
 		job, err := s.job()
 		if err == nil {
-			gone, _, err = s.named(job)
-		}
-		if err == nil {
-			err = s.checkRemovals(job, gone)
+			gone, _, err = s.removals(job)
 		}
 		if err != nil {
 			job, gone = "", nil

@@ -104,11 +104,8 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 	if p.Job, err = p.job(); err != nil {
 		return err
 	}
-	gone, unknown, err := p.named(p.Job)
+	gone, unknown, err := p.removals(p.Job)
 	if err != nil {
-		return err
-	}
-	if err := p.checkRemovals(p.Job, gone); err != nil {
 		return err
 	}
 	for _, word := range unknown {

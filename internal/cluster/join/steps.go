@@ -47,7 +47,13 @@ func remove(path string) error {
 
 func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
 	for _, m := range gone {
-		p.planRemoval(m)
+		isPresent := hasID(p.listed(), m.ID)
+		p.add("remove the member "+label(m), func(ctx context.Context) error {
+			if err := p.links.DeclareGone(ctx, p.data, m, isPresent); err != nil || !isPresent {
+				return err
+			}
+			return p.removeMember(ctx, m.ID)
+		})
 	}
 	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
 	takesSeat := p.Job != JobAdd && p.hasMoved() && !p.seated
@@ -113,19 +119,6 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	}
 	p.add("enable keelson, and start it at "+p.OwnURL, p.start)
 	return nil
-}
-
-func (p *Plan) planRemoval(m clusterspec.Member) {
-	isPresent, text := hasID(p.listed(), m.ID), "remove the member "+label(m)
-	if !isPresent {
-		text = "keep " + label(m) + " out, which was removed with its Node"
-	}
-	p.add(text, func(ctx context.Context) error {
-		if err := p.links.DeclareGone(ctx, p.data, m, isPresent); err != nil || !isPresent {
-			return err
-		}
-		return p.removeMember(ctx, m.ID)
-	})
 }
 
 // removeMember waits for a leader that has not been connected to the others for long enough, as after an election.
