@@ -15,10 +15,7 @@ type knownFailure struct {
 	plan  string // a short one that usually ends in it
 }
 
-var knownFailures = []knownFailure{
-	{"retired machines get votes", ruleTolerance, `BROKEN.*which the operator has retired`, "17 rolling-replacement:1 retired-boots:1"},
-	{"a replaced machine rejoins", ruleGone, `named (by URL|with --replace); its Node was deleted: true`, "18 replace:3 retired-boots:1"},
-}
+var knownFailures = []knownFailure{}
 
 func findKnown(r *result) *knownFailure {
 	for i, k := range knownFailures {

@@ -18,11 +18,15 @@ var regressions = map[string]string{
 	"only snapshots":  "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
 
 	// Three nodes, with both backups in the bucket.
-	"lost disks":        "17 dead-disks:1 lost-disk:1",
-	"restored cluster":  "17 etcd-restore:1 restore:1",
-	"shrinking cluster": "17 long-downtime:1 shrink:1",
-	"shorter retention": "17 shorter-retention:1",
-	"reverted cluster":  "17 rollback:1",
+	"lost disks":            "17 dead-disks:1 lost-disk:1",
+	"restored cluster":      "17 etcd-restore:1 restore:1",
+	"shrinking cluster":     "17 long-downtime:1 shrink:1",
+	"shorter retention":     "17 shorter-retention:1",
+	"retired machines":      "17 rolling-replacement:1 retired-boots:1",
+	"retired and rebooting": "17 rolling-replacement:1 retired-beside-reboot:1",
+	"retired and joining":   "17 rolling-replacement:1 retired-beside-join:1",
+	"refused return":        "17 refused-return:1 refused-return:4",
+	"reverted cluster":      "17 rollback:1",
 
 	// Two nodes and a witness.
 	"witness":           "1 stale-survivor:1 witness-away:1 new-witness:1 dead-disks:1 restore:1",
@@ -31,8 +35,9 @@ var regressions = map[string]string{
 	"two policies":      "1 restart-in-outage:1 shorter-retention:2",
 	"lost pair":         "5 dead-disks:1", // with only local snapshots
 
-	// A continuous backup on a disk beside snapshots in the bucket, and nodes that joined before the first server.
+	// Other sites, on which a plan once failed.
 	"offline bucket":     "1122 restart-in-outage:1 bucket-away:894245 +new-address:352930",
+	"replaced machine":   "18 replace:3 retired-boots:1",
 	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",
 }
 
