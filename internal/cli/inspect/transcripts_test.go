@@ -106,9 +106,13 @@ func writeStep(s *clitest.Store, verb, args string) int64 {
 // clock matches the times in an undo plan, which are mostly those of the test's own run.
 var clock = regexp.MustCompile(`(revision \d+, ).* ago\)|( at )(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d`)
 
+// waitNotice matches what a command says while a busy machine keeps it waiting.
+var waitNotice = regexp.MustCompile(`(?m)^keelson: waiting for .* so far\)\n`)
+
 // output returns the indented stdout, stderr and exit code of a command.
 func output(t *testing.T, args string) (indented string) {
 	stdout, stderr, code := clitest.Run(t, nil, strings.Fields(args)...)
+	stderr = waitNotice.ReplaceAllString(stderr, "")
 	if stdout != "" && !strings.HasSuffix(stdout, "\n") {
 		stdout += "\n(no newline)\n"
 	}
