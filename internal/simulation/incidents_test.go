@@ -46,6 +46,7 @@ var incidents = []incident{
 	{"move-leader", 2, (*actor).moveLeader, isCluster, outside},
 	{"bucket-away", 5, (*actor).bucketAway, usesBucket, outside},
 	{"tolerated-loss", 2, (*actor).toleratedLoss, isCluster, calm},
+	{"aged-leases", 1, (*actor).agedLeases, nil, calm},
 
 	{"lost-disk", 3, (*actor).lostDisk, hasBackup, machines},
 	{"lost-disks", 3, (*actor).lostDisks, hasBackup, wholeSite},
@@ -93,7 +94,8 @@ var incidents = []incident{
 
 // transient are the incidents after which all must be well without the operator, who only registers deleted Nodes again.
 var transient = []string{"kill", "restart", "reboot", "blackout", "months-off", "partition", "move-leader", "bucket-away", "tolerated-loss",
-	"mistaken-recovery", "clone", "deleted-node", "drill", "quiet-spell", "purge", "long-outage", "long-downtime", "witness-away"}
+	"mistaken-recovery", "clone", "deleted-node", "drill", "quiet-spell", "purge", "long-outage", "long-downtime", "witness-away",
+	"aged-leases"}
 
 func isCluster(w *world) bool  { return w.site.nodes > 1 }
 func usesBucket(w *world) bool { return w.site.hasRemoteBackup() || w.site.witness }

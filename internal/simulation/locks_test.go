@@ -91,14 +91,45 @@ func keepAlive(m *machine, lease int64) *pb.LeaseKeepAliveResponse {
 	})
 }
 
+// rounding is what a reported TTL may lack.
+const rounding = 2 * time.Second
+
+func timeToLive(m *machine, lease int64) *pb.LeaseTimeToLiveResponse {
+	return call(m, func(ctx context.Context, l *localClient) (*pb.LeaseTimeToLiveResponse, error) {
+		return pb.NewLeaseClient(l.ClientConn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease})
+	})
+}
+
+// agedLeases: a crash does not renew an Event's lease. Its twin is a lease of the same age that was renewed just before.
+func (a *actor) agedLeases() {
+	m := a.with(wanted)[0]
+	event, renewed := grant(m, time.Hour), grant(m, time.Hour)
+	a.sleep(70 * time.Second)
+	until := time.Now().Add(time.Hour)
+	if event == 0 || keepAlive(m, renewed).GetTTL() <= 0 {
+		a.fail(ruleRenewal, "all is well, but %s grants or renews no lease", m)
+	}
+	a.kill()
+	left := func(lease int64) (ttl time.Duration) {
+		a.within(time.Minute, func() bool {
+			ttl = time.Duration(timeToLive(m, lease).GetTTL()) * time.Second
+			return ttl != 0
+		})
+		return ttl
+	}
+	if ttl := left(renewed); ttl < time.Until(until)-rounding {
+		a.fail(ruleLease, "a lease has %v left, and its holder counts on %v", ttl, time.Until(until).Round(time.Second))
+	}
+	if ttl := left(event); ttl > time.Hour-30*time.Second {
+		a.fail(ruleEvents, "an Event has %v left, over a minute after its creation", ttl)
+	}
+}
+
 // checkDeadlines finds a lease that would expire early, although its holder may yet renew it in time.
 func (c *clients) checkDeadlines(m *machine) {
 	for _, l := range c.locks {
 		held := *l
-		got := call(m, func(ctx context.Context, local *localClient) (*pb.LeaseTimeToLiveResponse, error) {
-			return pb.NewLeaseClient(local.ClientConn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: held.lease})
-		})
-		const rounding = 2 * time.Second
+		got := timeToLive(m, held.lease)
 		if left := time.Until(held.until); got != nil && left > time.Duration(max(got.TTL, 0))*time.Second+rounding {
 			c.w.suspect(ruleLease, "the lease of %s has %d s left, and its holder counts on %v", l.key, got.TTL, left.Round(time.Second))
 		}

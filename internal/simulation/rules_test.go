@@ -31,6 +31,7 @@ const (
 	ruleTolerance  rule = "the cluster survives the loss of as many machines as the operator was told"
 	ruleLease      rule = "no lease expires early"
 	ruleRenewal    rule = "a healthy cluster renews leases"
+	ruleEvents     rule = "a lease that is not renewed keeps its time"
 	ruleAdvice     rule = "following the advice ends in All is well"
 	ruleHeals      rule = "a fault that destroys nothing needs no operator"
 	ruleFiles      rule = "package layout knows each file of a data directory"
