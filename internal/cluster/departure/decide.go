@@ -33,6 +33,7 @@ type member struct {
 	clusterspec.Member
 	seen    int64 // the revision at which this leader first saw it
 	hasNode bool
+	returns bool          // it is a standby that has just taken the place of its removed self
 	deleted time.Duration // how long ago its Node was deleted; 0 if it has one, or never had one
 	down    time.Duration // 0 while it is connected
 }
@@ -71,10 +72,12 @@ func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine b
 	l := all[former.ID]
 	isThere := func(m clusterspec.Member) bool { return overlaps(m.PeerURLs, former.PeerURLs) }
 	others := slices.DeleteFunc(slices.Clone(c.Members), func(m clusterspec.Member) bool { return isThere(m) && !started(m) })
+	isIdle := func(m clusterspec.Member) bool { return m.Standby && !all[m.ID].isBack() }
+	taken := len(slices.DeleteFunc(slices.Clone(others), isIdle))
 	switch {
 	case !all.MayReturn(former.ID) && l.Replaced.IsZero(), c.has(former.ID):
 		return ErrStaysOut.Errorf("this node stays out, because a person or a recovery has removed it, or a member has taken its name")
-	case !all.MayReturn(former.ID), all.hasSuccessor(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(len(others)):
+	case !all.MayReturn(former.ID), all.hasSuccessor(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(taken):
 		return ErrStaysOut.Errorf("this node stays out, because its Node %s was deleted, and another machine has taken its place", l.Node)
 	case !sameMachine && !overlaps(l.PeerURLs, former.PeerURLs):
 		return ErrStaysOut.Errorf("this node stays out, because its data comes from another machine")
@@ -93,8 +96,9 @@ func (all Links) hasSuccessor(id uint64, c Cluster) bool {
 // further failure, and the others have a majority when all of them are switched off.
 func isSafe(votes, gone int) bool { return votes%2 == 1 && votes-gone > votes/2 }
 
-// next returns the change to make now, if there is one. Only a member that is down is removed.
-func next(members []member, c Cluster) (_ Verb, id uint64) {
+// next returns the change to make now, if there is one. Only a member that is down is removed. So many removed members
+// have claims, and a standby without a Node does not get their places.
+func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
 	if allDeleted(members) {
 		return "", 0
 	}
@@ -106,9 +110,11 @@ func next(members []member, c Cluster) (_ Verb, id uint64) {
 	}
 	votes, gone := count(members, member.votes)+c.Witnesses, count(members, func(m member) bool { return m.votes() && m.deleted > 0 })
 	taken := count(members, func(m member) bool { return !m.Standby }) // a learner is about to vote
+	promised := claims + count(members, func(m member) bool { return m.returns })
 	for _, m := range members {
 		serves := m.Standby && started(m.Member) && m.down == 0
-		if serves && (m.deleted == 0 || isSafe(votes+1, gone+1)) && c.hasRoom(taken) {
+		helps := func() bool { return isSafe(votes+1, gone+1) && (m.returns || c.hasRoom(taken+promised)) }
+		if serves && (m.deleted == 0 || helps()) && c.hasRoom(taken) {
 			return Promote, m.ID
 		}
 	}

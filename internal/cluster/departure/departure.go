@@ -82,7 +82,7 @@ func (t *Tracker) Step(ctx context.Context, kv KV, c Cluster) (o Outcome, _ erro
 		return o, err
 	}
 	members := slices.SortedFunc(maps.Values(t.members), func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
-	o.Verb, o.ID = next(members, c)
+	o.Verb, o.ID = next(members, len(links.Claims(c.Members)), c)
 	o.Evidence = fmt.Sprintf(string(o.Verb), o.ID, links[o.ID].Node)
 	for i, id := range links.newestFirst() {
 		l := links[id]
@@ -146,7 +146,7 @@ func (t *Tracker) observe(ctx context.Context, kv KV, c Cluster, links Links) er
 	members := map[uint64]member{}
 	for _, m := range c.Members {
 		before, l := t.members[m.ID], links[m.ID]
-		v := member{Member: m, seen: cmp.Or(before.seen, t.revision)}
+		v := member{Member: m, seen: cmp.Or(before.seen, t.revision), returns: m.Standby && l.isBack()}
 		name, err := t.findNode(ctx, kv, m, l, v.seen)
 		if err != nil {
 			return err
@@ -196,7 +196,7 @@ func (t *Tracker) findNode(ctx context.Context, kv KV, m clusterspec.Member, l l
 
 // describe returns the note on a link whose Node is gone, or has been lately. m is zero for a former member.
 func (l link) describe(id uint64, m member) (note string) {
-	if m.ID != 0 && time.Since(l.Rejoined) < noteTime {
+	if m.ID != 0 && l.isBack() {
 		note = fmt.Sprintf("Member %x has rejoined: its Node %s was deleted while it was down. ", id, l.Node)
 	}
 	switch removed := fmt.Sprintf("Member %x was removed, because its Node %s was deleted. ", id, l.Node); {

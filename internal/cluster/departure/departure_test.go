@@ -112,6 +112,7 @@ func TestDepartures(t *testing.T) {
 		"that learner has failed":      {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3 remove:4 boot:3", "-3 x3 s3 ^3"},
 		"another machine's place": {"size:3 join:1234 node:1234 off:3 delete:3 pause off:2 delete:2 pause boot:32",
 			"v3 -3 -2 x3 s2 ^2"},
+		"a retired machine still runs":   {"size:3 join:1234 node:1234 delete:2 pause off:3 delete:3 pause boot:3", "v2 -3 s3 ^3"},
 		"two claims to one place":        {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
 		"a surplus standby's Node":       {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
 		"a learner has the standby's":    {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},

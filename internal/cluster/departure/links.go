@@ -102,6 +102,13 @@ func (all Links) newestFirst() []uint64 {
 // MayReturn reports whether the machine of a removed member still has a claim to its place.
 func (all Links) MayReturn(id uint64) bool { return !all[id].Removed.IsZero() }
 
+// Claims returns the removed members that may return.
+func (all Links) Claims(members []clusterspec.Member) []uint64 {
+	return slices.DeleteFunc(all.newestFirst(), func(id uint64) bool { return !all.MayReturn(id) || Cluster{Members: members}.has(id) })
+}
+
+func (l link) isBack() bool { return time.Since(l.Rejoined) < noteTime }
+
 // Find returns the present or former member that has word as its ID, name, Node name or peer URL. With loose, a name in
 // another case and a part of a URL count too. A member that cannot return is found only if no other matches.
 func (all Links) Find(members []clusterspec.Member, word string, loose bool) (found clusterspec.Member, _ error) {
