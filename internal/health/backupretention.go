@@ -28,7 +28,7 @@ func retentionsOf(nodes []Node, before protection.Kept) protection.Kept {
 		key := n.RetentionKey()
 		if n.hasAnswered() {
 			if n.Protection != nil {
-				kept.Add(key, n.Protection.Keeps)
+				kept.Add(key, n.Protection.retention())
 			}
 			continue
 		}
@@ -42,7 +42,7 @@ func retentionsOf(nodes []Node, before protection.Kept) protection.Kept {
 	return kept
 }
 
-// Running returns the RetentionKey of each instance of a shared database that runs.
+// Running returns the RetentionKey of each instance of a shared database that has not left. One that has crashed may restart.
 func (p *Reporter) Running(ctx context.Context) ([]string, error) {
 	self, _ := p.Roster().Self()
 	all, err := p.Roster().Instances(ctx)
@@ -52,7 +52,7 @@ func (p *Reporter) Running(ctx context.Context) ([]string, error) {
 	keys := []string{p.Self.RetentionKey()}
 	for _, in := range all {
 		switch n := instanceNode(in, &p.Self); {
-		case in.ID == self, n.State == Down:
+		case in.ID == self:
 		case n.State == Unknown:
 			return nil, errors.New(n.Error)
 		default:
@@ -69,6 +69,9 @@ func (r *Report) judgeRetentions() {
 		n := &r.Nodes[i]
 		if n.Protection == nil {
 			continue
+		}
+		if n.Protection.Keeps == (protection.Retention{}) && n.Protection.retention().IsUnknown() && !r.shared() {
+			r.Notes = append(r.Notes, n.Label()+" runs an older version, which does not report its retention, so the other nodes delete no backups.")
 		}
 		var reported []protection.Setting
 		for _, other := range r.Nodes {

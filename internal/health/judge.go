@@ -190,7 +190,8 @@ func (r *Report) judgeSize() {
 	if size > 0 && voters > size && r.count(func(n *Node) bool { return n.Votes() && !n.Serving }) == 0 {
 		text := fmt.Sprintf("The cluster has %s, which is %d more than its --cluster-size=%d.", plural(voters, "voter"), voters-size, size)
 		r.add(CodeTooMany, nil, text+" "+r.nameSurplus(order, voters-size),
-			"Before you switch off a machine that was replaced or has come back by accident, run keelson member remove with its name. "+
+			"Choose the machine that was replaced or has come back by accident, which need not be the last to have joined. "+
+				"Before you switch it off, run keelson member remove with its name. "+
 				"If the cluster has grown on purpose, restart one node after the other with a higher --cluster-size.")
 		return
 	}

@@ -23,6 +23,14 @@ type Protection struct {
 	Others protection.Kept      `json:"others_keep,omitempty"` // by Node.RetentionKey, also for servers that are down
 }
 
+// retention returns what the server keeps, as far as that is known. An older release reports only which settings it has.
+func (p *Protection) retention() protection.Retention {
+	if p.Keeps == (protection.Retention{}) {
+		return protection.Assumed(p.Has)
+	}
+	return p.Keeps.Holding(p.Lacks)
+}
+
 // Archive is the history of compacted versions.
 type Archive struct {
 	RetentionSeconds float64   `json:"retention_seconds,omitempty"` // 0: it continues with recorded settings
@@ -68,12 +76,35 @@ func (p *Reporter) PeerProtection(ctx context.Context, before protection.Kept) (
 			heard++
 		}
 	}
-	others := retentionsOf(peers, before)
+	others := retentionsOf(append(p.mayReturn(ctx, before, peers), peers...), before)
 	if len(peers) == 0 { // the members are not known yet
 		others = before
 	}
 	delete(others, p.Self.ID)
 	return protection.Known{Expected: append(all, settingsOf(peers)...), Others: others}, heard > voters/2
+}
+
+// mayReturn returns the removed members whose retentions still count, as those of nodes that are down. In doubt all do.
+func (p *Reporter) mayReturn(ctx context.Context, before protection.Kept, members []Node) (removed []Node) {
+	if p.Claims == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // the data may not be open yet
+	defer cancel()
+	claims, err := p.Claims(ctx)
+	var keys []string
+	for _, id := range claims {
+		keys = append(keys, FormatID(id))
+	}
+	if err != nil {
+		keys = before.Servers()
+	}
+	for _, key := range keys {
+		if !slices.ContainsFunc(members, func(n Node) bool { return n.ID == key }) {
+			removed = append(removed, Node{ID: key, State: Down})
+		}
+	}
+	return removed
 }
 
 func (n *Node) hasAnswered() bool { return n.State != Down && n.State != Unknown }

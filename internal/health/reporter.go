@@ -105,6 +105,7 @@ type Reporter struct {
 	History     func() uint64
 	Departures  func() []string
 	Newest      func() []uint64
+	Claims      func(context.Context) ([]uint64, error)
 	MovedTo     func() []string
 	witnessed   atomic.Pointer[witnessTest]          // the latest
 	peersHad    atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection

@@ -145,3 +145,14 @@ func (n *Node) Departures() []string {
 func (n *Node) Newest() []uint64 {
 	return cmp.Or(n.departures.last.Load(), new(departure.Outcome)).Newest
 }
+
+// Claims returns the members that were removed with their Nodes, and may return.
+func (n *Node) Claims(ctx context.Context) ([]uint64, error) {
+	members := n.newest().Members().Members // first, because a claim is recorded before the removal
+	st, err := n.server.Serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	links, err := departure.Read(auth.Internal(ctx), st.Txn)
+	return links.Claims(members), err
+}

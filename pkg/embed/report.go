@@ -59,7 +59,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		if n, ok := b.node.(hasPeers); ok {
 			p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
 			p.RivalWrites = n.RivalWrites
-			p.MovedTo, p.Departures, p.Newest = n.MovedTo, n.Departures, n.Newest
+			p.MovedTo, p.Departures, p.Newest, p.Claims = n.MovedTo, n.Departures, n.Newest, n.Claims
 			p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		}
 		if certs := s.peerCerts(); certs != nil {

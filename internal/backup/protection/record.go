@@ -121,7 +121,7 @@ func InDatabase[T comparable](blobs archive.Blobs, self string, situation func()
 				known.Others.Add(b.server, b.Retention)
 			}
 		}
-		return known, errors.Join(err, storeRetention(ctx, blobs, names, self, own.Keeps))
+		return known, errors.Join(err, storeRetention(ctx, blobs, names, self, own.Keeps.Holding(own.lacks(known.Expected))))
 	}
 }
 

@@ -13,6 +13,12 @@ import (
 // All is the Count of a server that deletes no snapshot.
 const All = math.MaxInt32
 
+// These stand for a retention that is not known, and so keep everything.
+const (
+	unknownCount = All - 1
+	unknownTime  = 100 * 365 * 24 * time.Hour
+)
+
 // Retention says how long one server keeps backups. A field is 0 if the server has no such backup or limit.
 // It travels between releases as JSON.
 type Retention struct {
@@ -21,6 +27,31 @@ type Retention struct {
 	Every      time.Duration `json:"snapshot_every_ns,omitempty"` // the longest gap in the schedule
 	Continuous time.Duration `json:"continuous_ns,omitempty"`
 }
+
+// Holding returns what a server keeps while it lacks these settings. It has lost their values, and deletes nothing.
+func (r Retention) Holding(lacks []Setting) Retention {
+	if slices.Contains(lacks, SnapshotRetention) {
+		r.Count = unknownCount
+	}
+	if slices.Contains(lacks, ContinuousRetention) {
+		r.Continuous = unknownTime
+	}
+	return r
+}
+
+// Assumed returns the retention of an older release with these settings: their defaults, or unknown ones.
+func Assumed(has []Setting) (r Retention) {
+	if slices.Contains(has, Snapshots) {
+		r.Count = Retention{Count: 7}.Holding(has).Count
+	}
+	if slices.Contains(has, Continuous) {
+		r.Continuous = Retention{Continuous: 168 * time.Hour}.Holding(has).Continuous
+	}
+	return r
+}
+
+// IsUnknown reports whether r keeps backups only because its values are not known.
+func (r Retention) IsUnknown() bool { return r.Count == unknownCount || r.Continuous == unknownTime }
 
 // Or returns a retention that keeps whatever r or o keeps.
 func (r Retention) Or(o Retention) Retention {
@@ -33,21 +64,21 @@ func (r Retention) AgeFor(own Retention) time.Duration {
 	if own.Every == 0 || r.Every < own.Every+own.Every/2 { // daylight saving time stretches a gap a little
 		return r.Age
 	}
-	count := min(time.Duration(r.Count), math.MaxInt64/r.Every)
-	return max(r.Age, count*r.Every)
+	count := min(int64(r.Count), math.MaxInt64/int64(r.Every))
+	return max(r.Age, time.Duration(count)*r.Every)
 }
 
-// Exceeds returns the settings by which r keeps backups that own would delete.
+// Exceeds returns the settings by which r is known to keep backups that own would delete.
 func (r Retention) Exceeds(own Retention) (by []Setting) {
 	deletesSnapshots := own.Count != All && (own.Count > 0 || own.Age > 0)
 	switch {
-	case !deletesSnapshots:
+	case !deletesSnapshots, r.Count == unknownCount:
 	case r.Count > own.Count || r.Age > own.Age:
 		by = append(by, SnapshotRetention)
 	case r.AgeFor(own) > own.Age:
 		by = append(by, Snapshots)
 	}
-	if own.Continuous > 0 && r.Continuous > own.Continuous {
+	if own.Continuous > 0 && r.Continuous > own.Continuous && r.Continuous != unknownTime {
 		by = append(by, ContinuousRetention)
 	}
 	return by
@@ -81,9 +112,10 @@ func (r Retention) name(server string) string {
 }
 
 func parseKept(name string) (server string, r Retention, ok bool) {
-	_, err := fmt.Sscanf(name, keptFormat, &r.Count, &r.Age, &r.Every, &r.Continuous, &server)
-	const ms = time.Millisecond
-	return server, Retention{r.Count, r.Age * ms, r.Every * ms, r.Continuous * ms}, err == nil
+	var age, every, continuous int64
+	_, err := fmt.Sscanf(name, keptFormat, &r.Count, &age, &every, &continuous, &server)
+	ms := func(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+	return server, Retention{r.Count, ms(age), ms(every), ms(continuous)}, err == nil
 }
 
 // Add makes the server's retention at least r.

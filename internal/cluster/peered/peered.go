@@ -30,5 +30,6 @@ type Node interface {
 	MovedTo() []string
 	Departures() []string
 	Newest() []uint64
+	Claims(ctx context.Context) ([]uint64, error)
 	ShareHistory(*archive.Archive) func(context.Context) []*grpc.ClientConn
 }

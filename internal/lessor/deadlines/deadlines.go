@@ -109,11 +109,11 @@ func Decode(data []byte) Checkpoint {
 	}
 	c := Checkpoint{Term: next()}
 	for last := int64(0); ; {
-		distance, length, seconds := int64(next()), int64(next()), time.Duration(next())
+		distance, length, seconds := int64(next()), int64(next()), int64(next())
 		if seconds == 0 {
 			return c
 		}
-		c.Runs = append(c.Runs, Run{last + distance, last + distance + length, seconds * time.Second})
+		c.Runs = append(c.Runs, Run{last + distance, last + distance + length, time.Duration(seconds) * time.Second})
 		last += distance + length
 	}
 }
