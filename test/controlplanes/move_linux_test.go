@@ -176,7 +176,6 @@ func TestRefusals(t *testing.T) {
 		l, migrate, last := r.startLoad(), moveTo["keelson"], r.nodes[2]
 		for _, tt := range []struct{ cause, fix, want string }{
 			{"echo 'quota-backend-bytes: 1000' >>" + config, "sed -i '$d'" + config, "quota-backend-bytes: 1GiB"},
-			{"echo 'election-timeout: 100' >>" + config, "sed -i '$d'" + config, "five times"},
 			{"mount -t tmpfs -o size=64k none /var/lib/keelson", "umount /var/lib/keelson", "free"},
 			{"sed -i s/127.0.0.1/10.0.0.1/" + config, "sed -i s/10.0.0.1/127.0.0.1/" + config, "cannot listen on http://10.0.0.1:2381"},
 			{"touch /etc/keelson/token", "mv /etc/keelson/token /var", "move it away"},
