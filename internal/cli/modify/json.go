@@ -102,7 +102,7 @@ func (r *runReport) addUndelete(p *undelete.Plan, sum undelete.Result) {
 			}
 		}
 	}
-	r.Warnings = append(r.Warnings, slices.Concat(sum.Warnings, p.Warnings)...)
+	r.Warnings = append(r.Warnings, slices.Concat(p.Lost, sum.Warnings, p.Warnings)...)
 	r.NextSteps = append(r.NextSteps, sum.Advice...)
 }
 

@@ -29,8 +29,9 @@ manifests for kubectl create, which cannot restore owner references or status.
 Undelete never writes to the store, so admission control applies as usual.
 
 A namespace comes with everything it had when its deletion began, and a custom resource
-definition with all its resources. Undelete reports the objects that it leaves out, and
---include restores them anyway.
+definition with all its resources. An owner or a GitOps sync comes with the objects that
+went with it. Undelete reports the objects that it leaves out, and --include restores
+them anyway.
 
 If a named object is older than the server's history, undelete searches the server's
 backups, or prints the command that does. From a backup alone, it restores the objects at
@@ -151,6 +152,10 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 	}
 	if plan.Truncated && len(plan.Warnings) > 0 {
 		plan.Warnings[len(plan.Warnings)-1] += all.Reach(ctx)
+	}
+	for _, sync := range plan.Suspended {
+		plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s %s; once the repository is fixed, resume it with:\n  kubectl%s",
+			sync.Title, sync.Text, escape(clusterFlags(cmd)+quoteAll(sync.Resume...))))
 	}
 	if n := plan.Earlier(); n > 0 {
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("NOT RESTORED: %s deleted just before the namespace or definition. To restore everything, run:\n  %s",

@@ -30,7 +30,8 @@ a namespace and the objects of its Helm releases.
 
 It shows the plan, has the API server of your kubeconfig check it, and asks. If an object
 cannot be taken back, it changes nothing. It never overwrites a concurrent change, and can be
-interrupted and repeated. Afterwards it prints the command that undoes the undo.
+interrupted and repeated. Afterwards it reports what controllers have changed back at once,
+and prints the command that undoes the undo.
 
 Undo leaves status and the work of controllers alone, and Secrets that a program may have
 generated. It first retains the volumes that a controller could delete in reaction. The plan
@@ -226,11 +227,7 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 		again = all.Command()
 	}
 	u.commands = newUndoCommands(plan, again, all.SourceFlags("since")+revision)
-	for _, name := range []string{"kubeconfig", "context"} {
-		if flag := u.cmd.Flags().Lookup(name); flag.Changed {
-			u.commands.cluster += " --" + name + "=" + shellquote.Word(flag.Value.String())
-		}
-	}
+	u.commands.cluster = clusterFlags(u.cmd)
 	if len(u.request.Exclude) > 0 {
 		u.commands.flags += " --exclude=" + shellquote.Word(strings.Join(u.request.Exclude, ","))
 	}
@@ -360,6 +357,10 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	if err == nil && failed == 0 { // otherwise the command must also cover the runs that continue this one
 		u.revert += u.untilNow(ctx)
 	}
+	relapsed := 0
+	if err == nil {
+		relapsed = u.recheck(ctx, u.cmd, api, plan.Traces)
+	}
 	u.report.Revert = u.revert
 	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
 	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)
@@ -373,6 +374,8 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	case len(plan.Enforcers) > 0:
 		return fmt.Errorf("the undo will not last: %s will apply the repository again; revert the commit, or take the next steps above",
 			escape(strings.Join(plan.Enforcers, ", ")))
+	case relapsed > 0:
+		return relapseError("undo", relapsed, "run:\n  "+u.commands.again)
 	}
 	return nil
 }

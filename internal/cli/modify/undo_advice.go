@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
@@ -73,6 +75,16 @@ func (c undoCommands) format(commands []decide.Command) (lines []string) {
 		lines = append(lines, line)
 	}
 	return lines
+}
+
+// clusterFlags returns the flags with which a command has selected the API server.
+func clusterFlags(cmd *cobra.Command) (flags string) {
+	for _, name := range []string{"kubeconfig", "context"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed {
+			flags += " --" + name + "=" + shellquote.Word(flag.Value.String())
+		}
+	}
+	return flags
 }
 
 // quoteAll returns each word after a space.

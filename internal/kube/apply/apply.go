@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -28,6 +29,7 @@ type Object struct {
 	Title    string         // names it in reports
 	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
 	UID      string         // the one it had
+	Ties     cascade.Ties
 	Stored   map[string]any // as it was before its deletion
 	Doomed   bool           // the garbage collector will delete it, if it still has that UID
 	Err      error          // why it cannot be created; the manifest then only names it

@@ -1,5 +1,5 @@
 // Package gitops knows how Argo CD, Flux, Helm, Fleet, k3s and k0s track their objects, and how their syncs run and stop.
-// It is pure. A resource is named as RESOURCE.GROUP.
+// It is pure. A resource is named as RESOURCE.GROUP. The table in controllers.go has a row for each known controller, including cert-manager.
 //
 // A Link is to these tools what an owner reference is to the garbage collector: an object whose Trackers
 // include one of another object's Identities can be pruned when that object is changed or deleted.
@@ -16,27 +16,18 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
-// The resources whose controllers apply other objects.
-const (
-	Applications    = "applications.argoproj.io"
-	ApplicationSets = "applicationsets.argoproj.io"
-	Kustomizations  = "kustomizations.kustomize.toolkit.fluxcd.io"
-	HelmReleases    = "helmreleases.helm.toolkit.fluxcd.io"
-	HelmCharts      = "helmcharts.helm.cattle.io"
-	Addons          = "addons.k3s.cattle.io"
+const releases = "releases" // of Helm, which has no resource for them
 
-	releases = "releases" // of Helm, which has no resource for them
-)
-
-// IsSync reports whether a resource is one of those.
-func IsSync(resource string) bool {
-	return slices.Contains([]string{Applications, ApplicationSets, Kustomizations, HelmReleases, HelmCharts, Addons}, resource)
-}
+// IsSync reports whether the controller of a resource applies other objects.
+func IsSync(resource string) bool { return controllers[resource].applies }
 
 // Link names an object that tracks others, or a Helm release. Argo CD usually leaves out the namespace.
 type Link struct{ Resource, Namespace, Name string }
 
 func (l Link) String() string { return l.Resource + "/" + l.Namespace + "/" + l.Name }
+
+// ReleaseLink returns the link to a Helm release.
+func ReleaseLink(r helm.Release) Link { return Link{releases, r.Namespace, r.Name} }
 
 const (
 	trackingID = "argocd.argoproj.io/tracking-id"
@@ -68,24 +59,13 @@ func Trackers(fields map[string]any) []Link {
 		applicationOf(fields),
 		{Kustomizations, mark(kustomize + "namespace"), mark(kustomize + "name")},
 		{HelmReleases, mark(fluxHelm + "namespace"), mark(fluxHelm + "name")},
-		{releases, release.Namespace, release.Name},
+		ReleaseLink(release),
 	}
 	if version, kind, found := strings.Cut(mark(rancher+"gvk"), ", Kind="); found {
 		group, _, _ := strings.Cut(version, "/")
 		links = append(links, Link{strings.ToLower(kind) + "s." + group, mark(rancher + "namespace"), mark(rancher + "name")})
 	}
 	return append([]Link(nil), slices.DeleteFunc(links, func(l Link) bool { return l.Name == "" })...)
-}
-
-// Parents returns the UIDs of an object's owners, and its Trackers as strings.
-func Parents(fields map[string]any) (ids []string) {
-	for _, ref := range model.Owners(fields) {
-		ids = append(ids, nested.String(ref, "uid"))
-	}
-	for _, link := range Trackers(fields) {
-		ids = append(ids, link.String())
-	}
-	return ids
 }
 
 func applicationOf(fields map[string]any) Link {
@@ -105,16 +85,11 @@ func Identities(resource string, fields map[string]any) []Link {
 		return nil
 	}
 	self := Link{resource, nested.String(fields, "metadata", "namespace"), nested.String(fields, "metadata", "name")}
-	target := nested.String(fields, "spec", "targetNamespace")
-	switch resource {
-	case Applications:
+	if release := controllers[resource].release; release != nil {
+		return append([]Link{self}, release(self, nested.Map(fields, "spec"))...)
+	}
+	if resource == Applications {
 		return []Link{self, {resource, "", self.Name}}
-	case HelmCharts:
-		return []Link{self, {releases, cmp.Or(target, self.Namespace), self.Name}}
-	case HelmReleases:
-		name := cmp.Or(nested.String(fields, "spec", "releaseName"), strings.TrimPrefix(target+"-"+self.Name, "-"))
-		records := cmp.Or(nested.String(fields, "spec", "storageNamespace"), self.Namespace)
-		return []Link{self, {releases, cmp.Or(target, self.Namespace), name}, {releases, records, name}}
 	}
 	return []Link{self}
 }

@@ -2,6 +2,7 @@ package gitops
 
 import (
 	"cmp"
+	"encoding/json"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,12 +25,10 @@ func SyncOf(fields map[string]any) Sync {
 		fixFile     = ", and will change it back unless you fix the file"
 	)
 	for _, l := range Trackers(fields) {
-		switch l.Resource {
-		case Applications:
-			return Sync{l, "Argo CD" + changesBack}
-		case Kustomizations, HelmReleases:
-			return Sync{l, "Flux" + changesBack}
-		case Addons:
+		if name := controllers[l.Resource].Name; name != "" {
+			return Sync{l, name + changesBack}
+		}
+		if l.Resource == Addons {
 			return Sync{Warning: "k3s or RKE2 applies it at each start from " + l.Name + ".yaml in its directory server/manifests" + fixFile}
 		}
 	}
@@ -44,26 +43,12 @@ func SyncOf(fields map[string]any) Sync {
 	return Sync{}
 }
 
-// automation has the path of Argo CD's policy for automatic syncs.
-var automation = map[string][]string{
-	Applications:    {"spec", "syncPolicy", "automated"},
-	ApplicationSets: {"spec", "template", "spec", "syncPolicy", "automated"},
-}
-
 func annotation(name string) []string { return []string{"metadata", "annotations", name} }
-
-// controllers match the workloads that people scale to zero to stop all syncs of a resource.
-var controllers = map[string]*regexp.Regexp{
-	Applications:    regexp.MustCompile(`argo-?cd-application-controller$`),
-	ApplicationSets: regexp.MustCompile(`argo-?cd-applicationset-controller$`),
-	Kustomizations:  regexp.MustCompile(`^kustomize-controller$`),
-	HelmReleases:    regexp.MustCompile(`^helm-controller$`),
-}
 
 // RunBy returns the resource whose syncs a workload of this name runs, or "".
 func RunBy(workload string) string {
-	for resource, name := range controllers {
-		if name.MatchString(workload) {
+	for resource, c := range controllers {
+		if c.workload != nil && c.workload.MatchString(workload) {
 			return resource
 		}
 	}
@@ -77,8 +62,9 @@ func Suspensions(resource string, fields map[string]any) (paths [][]string) {
 			paths = append(paths, path)
 		}
 	}
-	spec, automated := nested.Map(fields, "spec"), nested.Map(fields, automation[resource]...)
-	if path := automation[resource]; path != nil {
+	spec := nested.Map(fields, "spec")
+	if path := controllers[resource].automation; path != nil {
+		automated := nested.Map(fields, path...)
 		add(automated == nil || automated["enabled"] == false, path...)
 	}
 	add(strings.HasSuffix(resource, ".toolkit.fluxcd.io") && spec["suspend"] == true, "spec", "suspend")
@@ -98,8 +84,8 @@ func Suspensions(resource string, fields map[string]any) (paths [][]string) {
 // Restraints returns the Suspensions, and the fields by which a running sync tolerates manual changes.
 func Restraints(resource string, fields map[string]any) [][]string {
 	paths := Suspensions(resource, fields)
-	if automated := nested.Map(fields, automation[resource]...); automation[resource] != nil && automated["selfHeal"] != true {
-		paths = append(paths, slices.Concat(automation[resource], []string{"selfHeal"}))
+	if path := controllers[resource].automation; path != nil && nested.Map(fields, path...)["selfHeal"] != true {
+		paths = append(paths, slices.Concat(path, []string{"selfHeal"}))
 	}
 	for _, path := range [][]string{{"spec", "ignoreApplicationDifferences"}, {"spec", "syncPolicy", "applicationsSync"}} {
 		if resource == ApplicationSets && nested.Get[any](fields, path...) != nil {
@@ -109,30 +95,35 @@ func Restraints(resource string, fields map[string]any) [][]string {
 	return paths
 }
 
-// Suspend returns the merge patch that suspends a sync.
-func Suspend(resource string) string {
-	const manual = `{"spec":{"syncPolicy":{"automated":null}}}`
-	switch resource {
-	case Applications:
-		return manual
-	case ApplicationSets:
-		return `{"spec":{"template":` + manual + `}}`
+// Suspension returns the field that suspends a sync, and the value with which it does.
+func Suspension(resource string) (path []string, value any) {
+	if path := controllers[resource].automation; path != nil {
+		return path, nil
 	}
-	return `{"spec":{"suspend":true}}`
+	return []string{"spec", "suspend"}, true
+}
+
+// Patch returns the merge patch that gives a field a value.
+func Patch(path []string, value any) string {
+	for _, name := range slices.Backward(path) {
+		value = map[string]any{name: value}
+	}
+	text, _ := json.Marshal(value) // it was decoded from JSON
+	return string(text)
 }
 
 // Enforces reports whether a running sync takes back changes without a new commit, and whether it then also deletes objects.
 func Enforces(resource string, fields map[string]any) (heals, prunes bool) {
-	switch resource {
-	case Applications:
-		automated := nested.Map(fields, automation[resource]...)
-		return automated["selfHeal"] == true, automated["selfHeal"] == true && automated["prune"] == true
-	case Kustomizations: // it prunes only what it has applied in its previous run
-		return true, false
-	case HelmReleases:
-		return nested.String(fields, "spec", "driftDetection", "mode") == "enabled", false
+	if enforces := controllers[resource].enforces; enforces != nil {
+		return enforces(nested.Map(fields, "spec"))
 	}
 	return false, false
+}
+
+// Dropped reports whether the last run of a sync no longer had an object in its repository.
+func Dropped(resource string, sync, applied map[string]any) bool {
+	lists := controllers[resource].lists
+	return lists != nil && !lists(nested.Map(sync, "status"), applied)
 }
 
 // Resumes reports whether a running sync lifts the suspension of one that it applies. Flux removes the fields that kubectl has set.
@@ -162,10 +153,21 @@ func Inputs(fields map[string]any) map[string]any {
 // FluxSources is the API group of Flux's repositories.
 const FluxSources = "source.toolkit.fluxcd.io"
 
-// Source returns the name of the object from which Flux reads the manifests or the chart, or "".
-func Source(fields map[string]any) string {
-	return cmp.Or(nested.String(fields, "spec", "sourceRef", "name"), nested.String(fields, "spec", "chartRef", "name"),
-		nested.String(fields, "spec", "chart", "spec", "sourceRef", "name"))
+// SourceOf returns the object from which Flux reads the manifests or the chart, or zero.
+func SourceOf(fields map[string]any) Link {
+	for _, path := range [][]string{{"sourceRef"}, {"chartRef"}, {"chart", "spec", "sourceRef"}} {
+		if ref := nested.Map(nested.Map(fields, "spec"), path...); ref != nil {
+			plural := strings.Replace(strings.ToLower(nested.String(ref, "kind"))+"s", "repositorys", "repositories", 1)
+			namespace := cmp.Or(nested.String(ref, "namespace"), nested.String(fields, "metadata", "namespace"))
+			return Link{plural + "." + FluxSources, namespace, nested.String(ref, "name")}
+		}
+	}
+	return Link{}
+}
+
+// Fetched returns the commit that a source offers to its syncs, abbreviated as in Progress.
+func Fetched(source map[string]any) string {
+	return commitHash.ReplaceAllString(nested.String(source, "status", "artifact", "revision"), "$1")
 }
 
 // Triggers returns the fields that only ask for one run of a sync. They are no setting that could be taken back.
@@ -190,24 +192,8 @@ var commitHash = regexp.MustCompile(`(?:sha\d+:)?\b([0-9a-f]{7})[0-9a-f]{33,}\b`
 
 // ProgressOf returns zero for other resources.
 func ProgressOf(resource string, fields map[string]any) (p Progress) {
-	switch status := nested.Map(fields, "status"); resource {
-	case Applications:
-		p.Running, p.Namespace = fields["operation"] != nil, nested.String(fields, "spec", "destination", "namespace")
-		run := nested.Map(status, "operationState", "syncResult")
-		if p.Running {
-			run = nested.Map(fields, "operation", "sync")
-		}
-		var commits []string // of several sources
-		for _, commit := range nested.List(run, "revisions") {
-			commits = append(commits, nested.String(commit))
-		}
-		p.Commit = cmp.Or(strings.Join(slices.Compact(commits), ","), nested.String(run, "revision"))
-	case Kustomizations:
-		p.Commit = cmp.Or(nested.String(status, "lastAttemptedRevision"), nested.String(status, "lastAppliedRevision"))
-		p.Running = p.Commit != nested.String(status, "lastAppliedRevision") ||
-			slices.ContainsFunc(nested.List(status, "conditions"), func(c any) bool {
-				return nested.String(c, "type") == "Reconciling" && nested.String(c, "status") == "True"
-			})
+	if progress := controllers[resource].progress; progress != nil {
+		p = progress(fields)
 	}
 	p.Commit = commitHash.ReplaceAllString(p.Commit, "$1")
 	return p

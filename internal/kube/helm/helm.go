@@ -40,6 +40,7 @@ const (
 	Upgrading    Status = "pending-upgrade"
 	RollingBack  Status = "pending-rollback"
 	Uninstalling Status = "uninstalling"
+	Uninstalled  Status = "uninstalled"
 	Failed       Status = "failed"
 )
 
@@ -52,3 +53,6 @@ func StatusOf(record map[string]any) Status {
 func (s Status) InProgress() bool {
 	return s == Uninstalling || strings.HasPrefix(string(s), "pending-")
 }
+
+// Removes reports whether helm uninstall has marked the record.
+func (s Status) Removes() bool { return s == Uninstalling || s == Uninstalled }

@@ -31,6 +31,14 @@ func IsOwned(fields map[string]any) bool {
 	})
 }
 
+// AccountOf returns the UID of the ServiceAccount with which a controller deletes a token Secret, or "".
+func AccountOf(secret map[string]any) string {
+	if secret["type"] != "kubernetes.io/service-account-token" {
+		return ""
+	}
+	return nested.String(secret, "metadata", "annotations", "kubernetes.io/service-account.uid")
+}
+
 // Finalizers returns the finalizers of an object.
 func Finalizers(fields map[string]any) []any { return nested.List(fields, "metadata", "finalizers") }
 

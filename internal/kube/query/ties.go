@@ -3,7 +3,7 @@ package query
 import (
 	"errors"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
@@ -13,8 +13,8 @@ import (
 
 // Ties has the facts that relate a write to others. For a deletion, they are from the last version.
 type Ties struct {
+	Cascade     cascade.Ties
 	UID         string
-	Owners      []string // their UIDs, and for a volume, that of its claim
 	Terminating bool
 	Encrypted   bool // so nothing else is known
 
@@ -30,19 +30,16 @@ type Ties struct {
 
 func tiesOf(e *Entry) Ties {
 	fields := e.Object.Fields
+	ties := cascade.TiesOf(e.Resource, e.Namespace, e.Name, fields)
 	if fields == nil {
-		return Ties{Terminating: e.Brief != nil && e.Brief.Deleting, Encrypted: errors.Is(e.Err, object.ErrEncrypted)}
+		return Ties{Cascade: ties, Terminating: e.Brief != nil && e.Brief.Deleting, Encrypted: errors.Is(e.Err, object.ErrEncrypted)}
 	}
-	t := Ties{
-		UID: model.UID(fields), Terminating: !change.DeletionBegan(fields).IsZero(),
+	if claim := model.ClaimUID(fields); claim != "" { // only the log shows this tie: an erased volume cannot return
+		ties.Owners = append(ties.Owners, claim)
+	}
+	return Ties{
+		Cascade: ties, UID: model.UID(fields), Terminating: !change.DeletionBegan(fields).IsZero(),
 		Release: helm.ReleaseOf(fields), Hook: helm.IsHook(fields), Status: helm.StatusOf(fields),
 		Trackers: gitops.Trackers(fields), Identities: gitops.Identities(e.Group(), fields), Progress: gitops.ProgressOf(e.Group(), fields),
 	}
-	for _, ref := range model.Owners(fields) {
-		t.Owners = append(t.Owners, nested.String(ref, "uid"))
-	}
-	if claim := model.ClaimUID(fields); claim != "" {
-		t.Owners = append(t.Owners, claim)
-	}
-	return t
 }

@@ -2,6 +2,7 @@ package undelete
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -26,10 +27,11 @@ func (p *planner) planApply(ctx context.Context) {
 	p.maker.Retained = func(string) bool { return true } // the API server is asked later
 	p.plan.secrets = make(map[string]map[string]any)
 	for _, c := range p.candidates {
-		e, made := p.prepare(c)
+		e, made := p.prepare(ctx, c)
+		p.noteLost(c, e, made)
 		o := &apply.Object{
 			Title: e.FullTitle(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
-			UID: c.uid, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
+			UID: c.uid, Ties: c.ties, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
 		}
 		for _, v := range p.successors(c) {
 			if c.owner != "" && len(v.ownerRefs) >= len(c.owners) {
@@ -62,6 +64,37 @@ func (p *planner) planApply(ctx context.Context) {
 	}
 }
 
+// noteLost names a Secret or claim that is wanted, but cannot return.
+func (p *planner) noteLost(c *candidate, e *query.Entry, made object.Object) {
+	if !model.Builtin(c.resource.Kind).Irreplaceable || hasContents(c.resource) || len(p.Chosen) > 0 { // undo has its own plan
+		return
+	}
+	var why string
+	switch {
+	case e.Err != nil:
+		why = "it cannot be read"
+	case made.Fields == nil:
+	case c.doomed && c.deleting, c.successor == terminating:
+		why = "it is still being deleted"
+	case c.exists() && supplants(p.lastWritten(c.key), e.Object):
+		why = fmt.Sprintf("another one has taken its place; to get its data back, run keelson undo %s --revision=%d --include=controlled",
+			e.FullTitle(), c.readableAt)
+	}
+	if why != "" {
+		p.plan.Lost = append(p.plan.Lost, e.FullTitle()+" cannot return, because "+why)
+	}
+}
+
+// supplants reports whether the successor of a Secret or claim lacks its values or its volume.
+func supplants(now, old object.Object) bool {
+	if now.Fields == nil {
+		return false
+	}
+	volume := model.VolumeOf(now.Fields)
+	otherVolume := volume != "" && model.VolumeOf(old.Fields) != "" && volume != model.VolumeOf(old.Fields)
+	return otherVolume || apply.ReplacedValues(old.Fields, now.Fields) != ""
+}
+
 // replaceAdvice says how to follow a warning that advises another restore of a created object.
 func (p *planner) replaceAdvice() string {
 	what, cautions := "another version", ""
@@ -91,6 +124,7 @@ type Result struct {
 	Total    int
 	Warnings []string // from the API server
 	Advice   []string
+	Traces   []apply.Trace // of the created objects
 }
 
 // Subset returns a plan with copies of the wanted objects. Each call of Apply needs its own, because it modifies them.
@@ -128,6 +162,9 @@ func (p *Plan) Apply(ctx context.Context, api *client.Client, options apply.Opti
 	r.Summary, err = apply.Run(ctx, api, p.Objects, options)
 	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
 	for _, o := range p.Objects {
+		if trace, ok := o.Trace(); ok {
+			r.Traces = append(r.Traces, trace)
+		}
 		for _, text := range o.Warnings {
 			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(query.MaskQuoted(text, p.secrets[o.Title])))
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -33,9 +34,10 @@ type candidate struct {
 	again       int64    // a revision of the object that was created in the successor of its namespace or definition
 	successor   presence
 
-	owner    string   // the UID of the owner that it is restored with, or else of its first
-	owners   []string // all their UIDs
-	stripped []any    // see findStrippedOwners
+	owner    string        // the UID of the owner that it is restored with, or else of its first
+	owners   []string      // all their UIDs
+	stripped []any         // see findStrippedOwners
+	node     *cascade.Node // set by selectDependents
 
 	caveat        string   // a warning that applies if it is restored
 	missingClaims []string // of a StatefulSet: possibly deleted, and not restored with it
@@ -150,9 +152,12 @@ func (p *planner) namespaceUID(c *candidate) string {
 	return ""
 }
 
-// comesWithNamespace reports whether c is restored with everything else in its namespace.
+// comesWithNamespace reports whether c went with its namespace, and is restored with everything else in it.
 func (p *planner) comesWithNamespace(c *candidate) bool {
-	return !p.NoContents && p.namespaceUID(c) != ""
+	if p.NoContents || p.namespaceUID(c) == "" {
+		return false
+	}
+	return p.nodeOf(c).Began >= p.nodeOf(p.byKey[p.Prefix+"namespaces/"+c.namespace]).Began
 }
 
 // loadCandidates indexes the keys of the wanted candidates for historyOf.

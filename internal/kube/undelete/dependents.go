@@ -12,6 +12,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -21,15 +23,14 @@ import (
 // workloadData lists the kinds whose loss a controller would hide by creating new ones.
 var workloadData = []string{"PersistentVolumeClaim", "Secret", "ConfigMap", "Service"}
 
-// selectOwned adds dependents, and the contents of the namespaces and definitions among them.
+// selectOwned adds what went with the candidates, and the contents of the namespaces and definitions among that.
 func (p *planner) selectOwned(ctx context.Context) error {
 	for {
-		before := len(p.candidates)
-		if err := p.selectDependents(ctx); err != nil {
+		dependents, err := p.selectDependents(ctx)
+		if err != nil {
 			return err
 		}
-		dependents := slices.Clone(p.candidates[before:])
-		before = len(p.candidates)
+		before := len(p.candidates)
 		for _, c := range dependents {
 			t := query.Target{Range: past.Key(c.key), Label: p.parse(c.key).FullTitle()}
 			if within := p.contents(t); within != nil && (!c.doomed || c.deleting) {
@@ -38,50 +39,107 @@ func (p *planner) selectOwned(ctx context.Context) error {
 				}
 			}
 		}
-		if len(p.candidates) == before {
+		if len(p.candidates) == before && !slices.ContainsFunc(dependents, p.tracks) { // the search may have been too narrow for those
 			return nil
 		}
 	}
 }
 
-// selectDependents adds the objects that were deleted with the candidates, or are about to be.
-// Controllers would replace them with empty volumes, new passwords or another version, or not
-// at all. The objects in a namespace can only own others in it, and it already comes with these.
-func (p *planner) selectDependents(ctx context.Context) error {
-	isRoot := func(c *candidate) bool { return c.uid != "" && c.selected && !c.earlier && !p.comesWithNamespace(c) }
-	var roots []*candidate
-	for _, c := range p.candidates {
-		if isRoot(c) {
-			roots, p.owners[c.uid] = append(roots, c), c
+// tracks reports whether c is a sync or the record of an uninstalled release, whose objects may be in any namespace.
+func (p *planner) tracks(c *candidate) bool {
+	marked := func(v *version) bool { return v.uninstalled }
+	return gitops.IsSync(c.resource.Name+"."+c.resource.Group) || slices.ContainsFunc(p.historyOf(c).of(c).writes, marked)
+}
+
+// nodeOf describes the deletion of c. If a backup ends with c, or its owner is gone, that is yet to come.
+func (p *planner) nodeOf(c *candidate) *cascade.Node {
+	n := &cascade.Node{Ties: c.ties, Began: math.MaxInt64, Ended: math.MaxInt64}
+	n.Containers = nil // contents.go reads these from the state before their container's deletion
+	if c.doomed {
+		n.Began, n.Ended = cascade.Pending, cascade.Pending
+	}
+	if c.doomed && c.deleting {
+		n.Began = c.revision
+	}
+	for _, v := range p.historyOf(c).versions() {
+		switch {
+		case v.revision <= c.revision:
+		case v.revision > n.Ended:
+			n.Replaced = cmp.Or(n.Replaced, v.revision)
+		case v.facts == nil:
+			n.Ended, n.EndedAt = v.revision, v.time
+		case v.uninstalled:
+			n.IDs = v.ties.IDs
+		}
+		if v.revision > c.revision && v.revision < n.Began { // its deletion began no earlier
+			n.Began, n.BeganAt = v.revision, v.time
 		}
 	}
-	if err := p.loadCandidates(ctx, func(c *candidate) bool { return isRoot(c) && !c.latest }); err != nil || len(roots) == 0 {
-		return err
+	return n
+}
+
+// selectDependents adds and returns the objects that went with the candidates, or are about to. Controllers would replace them with
+// empty volumes, new passwords or another version, or not at all. A namespace already comes with what the objects in it own.
+func (p *planner) selectDependents(ctx context.Context) (found []*candidate, err error) {
+	isRoot := func(c *candidate) bool {
+		return c.uid != "" && c.selected && !c.earlier && (!p.comesWithNamespace(c) || p.tracks(c))
 	}
-	since := make(map[string]int64) // by UID, an owner's next write: its deletion began no earlier
+	if err := p.loadCandidates(ctx, func(c *candidate) bool { return isRoot(c) && !c.latest }); err != nil {
+		return nil, err
+	}
+	roots := slices.DeleteFunc(slices.Clone(p.candidates), func(c *candidate) bool { return !isRoot(c) })
+	if len(roots) == 0 {
+		return nil, nil
+	}
+	since := make(map[string]int64) // by UID, when the deletion of the root began
 	for _, c := range roots {
-		since[c.uid] = cmp.Or(since[c.uid], math.MaxInt64)
-		for _, v := range p.historyOf(c).versions() {
-			if v.revision > c.revision {
-				since[c.uid] = min(since[c.uid], v.revision)
-			}
-		}
+		c.node = p.nodeOf(c)
+		since[c.uid] = c.node.Began
+		p.addOwner(c)
 	}
 	others, err := p.possibleDependents(ctx, roots, slices.Min(slices.Collect(maps.Values(since))))
-	for found := true; found; { // dependents have dependents
-		found = false
-		for _, c := range others {
-			if owner := p.deletedWith(ctx, c, since); owner != "" {
-				p.add(c)
-				found, since[c.uid], p.owners[c.uid], c.tooOld = true, since[owner], c, p.owners[owner].tooOld
-				if c.owner != "" {
-					c.owner = owner
-				}
-			}
+	var account cascade.Account
+	nodes := make(map[*cascade.Node]*candidate)
+	for _, c := range slices.Concat(p.candidates, others) {
+		c.node = p.nodeOf(c)
+		if c.uid != "" {
+			nodes[c.node] = c
+			account.Add(c.node)
 		}
 	}
-	p.selectUnreadable(others, roots, since)
-	return cmp.Or(err, p.findStrippedOwners(ctx, since))
+	for _, root := range roots {
+		account.Walk(root.node, func(n, above *cascade.Node) bool {
+			c, parent := nodes[n], nodes[above]
+			if selected := p.byKey[c.key]; selected != nil && (selected != c || !c.earlier) {
+				return selected == c
+			}
+			if parent.uid == p.namespaceUID(c) || p.survives(ctx, c, since) {
+				return false
+			}
+			p.addOwner(p.add(c))
+			found, since[c.uid] = append(found, c), root.node.Began
+			c.tooOld, c.earlier = parent.tooOld, false // a sync may prune an object just before its namespace
+			if slices.Contains(c.owners, parent.uid) {
+				c.owner = parent.uid
+			}
+			return true
+		})
+	}
+	p.selectUnreadable(others, roots)
+	return found, cmp.Or(err, p.findStrippedOwners(ctx, since))
+}
+
+func (p *planner) addOwner(c *candidate) {
+	for _, id := range c.node.IDs {
+		p.owners[id] = c
+	}
+}
+
+// survives reports whether the garbage collector keeps an existing object for an owner that is not selected.
+func (p *planner) survives(ctx context.Context, c *candidate, selected map[string]int64) bool {
+	return c.doomed && slices.ContainsFunc(c.ownerRefs, func(ref any) bool {
+		return selected[nested.String(ref, "uid")] == 0 && p.ownerExists(ctx, c.namespace, ownerOf(ref))
+	})
 }
 
 // dependentScope selects the objects that the roots may own: those in their namespaces, and in the
@@ -95,12 +153,16 @@ func (p *planner) dependentScope(ctx context.Context, roots []*candidate, since 
 			uids = append(uids, []byte(c.uid))
 		}
 	}
+	anywhere := slices.ContainsFunc(roots, p.tracks)
+	if anywhere {
+		namespaces[""] = true
+	}
 	s := past.Selection{Ranges: p.under(""), After: since - 1, Match: func(key []byte) bool {
 		e := p.ParseKey(&past.Version{Key: key})
 		ignored := e.Resource.Name == "" || e.Resource.Kind == "Event" // by the garbage collector
 		return !ignored && p.byKey[e.Key] == nil && (namespaces[""] || namespaces[e.Namespace] || encrypted[e.Key])
 	}}
-	if len(uids) == 0 || len(uids) > maxSearched || p.Readable != nil { // a tenant's history may lack its oldest keys
+	if anywhere || len(uids) == 0 || len(uids) > maxSearched || p.Readable != nil { // a tenant's history may lack its oldest keys
 		return s, nil
 	}
 	found := maps.Clone(namespaces)
@@ -134,7 +196,7 @@ func (p *planner) possibleDependents(ctx context.Context, roots []*candidate, si
 	err = p.Live(ctx, s, 0, func(v *past.Version) error {
 		c := p.newCandidate(string(v.Key), p.versionOf(v))
 		c.doomed = p.InUse
-		if len(c.owners) > 0 || c.account != "" || !p.InUse && (c.err != nil || c.resource.Kind == "Endpoints") {
+		if c.mayFollow() {
 			others = append(others, c)
 		}
 		return nil
@@ -151,45 +213,13 @@ func (p *planner) possibleDependents(ctx context.Context, roots []*candidate, si
 	return others, err
 }
 
-// goneSince reports whether c was deleted at a revision or later, or may yet be.
-func (c *candidate) goneSince(revision int64) bool {
-	if c.end != nil {
-		return c.end.revision >= revision
+// mayFollow reports whether an existing object can be part of a cascade. Endpoints go at once with their Service, or never.
+func (c *candidate) mayFollow() bool {
+	if !c.doomed { // a backup ends with it
+		return c.err != nil || len(c.ties.Owners)+len(c.ties.Trackers) > 0
 	}
-	return !c.doomed || revision < math.MaxInt64 // an existing object follows only an owner that was written again
-}
-
-// deletedWith returns the UID of the selected owner whose deletion takes along c, which is not selected yet; or "".
-func (p *planner) deletedWith(ctx context.Context, c *candidate, since map[string]int64) string {
-	if c.uid == "" || p.byKey[c.key] != nil {
-		return ""
-	}
-	keeps := func(ref any) bool { // the garbage collector keeps an object that has another owner
-		return since[nested.String(ref, "uid")] == 0 && p.ownerExists(ctx, c.namespace, ownerOf(ref))
-	}
-	for _, owner := range p.deletedBy(c) {
-		if since[owner] == 0 || !c.goneSince(since[owner]) || owner == p.namespaceUID(c) {
-			continue
-		}
-		if !c.doomed || owner == c.account || !slices.ContainsFunc(c.ownerRefs, keeps) {
-			return owner
-		}
-	}
-	return ""
-}
-
-// deletedBy returns the UIDs of the objects whose deletion also deletes c. The API server deletes
-// Endpoints with their Service, and a controller tokens with their account, without an owner reference.
-func (p *planner) deletedBy(c *candidate) []string {
-	if c.resource.Kind == "Endpoints" && c.owner == "" {
-		if service := p.byKey[p.Prefix+"services/specs/"+c.namespace+"/"+c.name]; service != nil {
-			return []string{service.uid}
-		}
-	}
-	if c.account != "" {
-		return append(slices.Clip(c.owners), c.account)
-	}
-	return c.owners
+	collected := len(c.owners) > 0 || len(c.ties.Owners) > 0 && c.resource.Kind != "Endpoints"
+	return collected || c.deleting && len(c.ties.Trackers) > 0
 }
 
 // findStrippedOwners finds the references that objects lost after the deletion of that owner began.
@@ -217,7 +247,7 @@ func (p *planner) findStrippedOwners(ctx context.Context, since map[string]int64
 // selectUnreadable handles objects whose owners are unknown, such as encrypted Secrets. If a
 // custom resource may have owned one, it is added, so that it fails and holds the resource back.
 // Built-in kinds rarely own one and never replace it, so they only get a warning.
-func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]int64) {
+func (p *planner) selectUnreadable(others, roots []*candidate) {
 	type scope struct {
 		namespace string
 		custom    bool
@@ -226,13 +256,16 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 	anywhere := false              // a root may own objects in any namespace, as a k3s Node owns its password
 	for _, root := range roots {
 		s := scope{root.namespace, writers.IsCustom(root.resource)}
-		first[s] = min(cmp.Or(first[s], math.MaxInt64), since[root.uid])
+		if p.tracks(root) {
+			s.namespace = ""
+		}
+		first[s] = min(cmp.Or(first[s], math.MaxInt64), root.node.Began)
 		anywhere = anywhere || s.namespace == "" && root.resource.Kind != "Namespace"
 	}
 	var names []string
 	var advice string
 	for _, c := range others {
-		follows := func(s scope) bool { return c.err != nil && first[s] != 0 && c.goneSince(first[s]) }
+		follows := func(s scope) bool { return c.err != nil && first[s] != 0 && c.node.Ended >= first[s] }
 		custom := follows(scope{"", true}) || follows(scope{c.namespace, true})
 		if custom || follows(scope{c.namespace, false}) || anywhere && follows(scope{"", false}) {
 			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, query.DecryptAdvice(c.err))
@@ -241,7 +274,8 @@ func (p *planner) selectUnreadable(others, roots []*candidate, since map[string]
 			p.byKey[c.key], p.candidates = c, append(p.candidates, c) // even if its successor is a candidate
 		}
 	}
-	if len(names) > 0 {
+	if len(names) > 0 && !p.doubted {
+		p.doubted = true
 		p.warnf("%s, such as %s, may belong to the restored objects%s; "+
 			"to restore an object without its dependents, use --revision", query.Count(len(names), "unreadable object", "unreadable objects"), names[0], advice)
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -22,6 +24,7 @@ type facts struct {
 	err                   error // why it cannot be decoded
 	uid                   string
 	ownerRefs, finalizers []any
+	ties                  cascade.Ties
 	selected              bool // it matches the label selector
 	deleting              bool // its deletion has begun
 	uninstalled           bool // it is the record of a release that helm uninstall has marked
@@ -30,7 +33,6 @@ type facts struct {
 	held       bool   // of a workload: see manifest.Held
 	noSelector bool   // of a Service
 	completed  bool   // of a Job
-	account    string // of a token Secret: the UID of its ServiceAccount
 	partner    string // of a claim or volume: the one that it is bound to
 	ephemeral  []any  // of a pod: its ephemeral volumes
 }
@@ -43,18 +45,16 @@ func factsOf(store *query.Store, e *query.Entry) *facts {
 		err:         e.Err,
 		uid:         nested.String(metadata, "uid"),
 		ownerRefs:   model.Owners(o.Fields),
+		ties:        cascade.TiesOf(e.Resource, e.Namespace, e.Name, o.Fields),
 		finalizers:  nested.List(metadata, "finalizers"),
 		selected:    store.Labels.Matches(o),
 		deleting:    deleting(o),
-		uninstalled: labels["owner"] == "helm" && (labels["status"] == "uninstalling" || labels["status"] == "uninstalled"),
+		uninstalled: labels["owner"] == "helm" && helm.StatusOf(o.Fields).Removes(),
 		disposable:  disposable(e),
 		held:        manifest.Held(o),
 		noSelector:  o.Kind() == "Service" && len(nested.Map(spec, "selector")) == 0,
 		completed:   isJob(e.Resource) && slices.ContainsFunc(nested.List(o.Fields, "status", "conditions"), completes),
 		partner:     partner(o),
-	}
-	if o.IsSecret() && o.Fields["type"] == "kubernetes.io/service-account-token" {
-		f.account = nested.String(metadata, "annotations", "kubernetes.io/service-account.uid")
 	}
 	for _, volume := range nested.List(spec, "volumes") {
 		if nested.Map(volume, "ephemeral") != nil {

@@ -2,6 +2,7 @@ package undelete
 
 import (
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -28,6 +29,8 @@ func disposable(e *query.Entry) bool {
 		return e.Name == "default" && !manifest.Customized(e.Object)
 	case "ConfigMap":
 		return e.Name == "kube-root-ca.crt"
+	case "Secret":
+		return gitops.IsTemporary(e.Object.Fields)
 	}
 	return model.Builtin(e.Resource.Kind).Disposable || query.Noisy(e.Resource)
 }

@@ -47,7 +47,7 @@ func (p *planner) planKubectl(ctx context.Context) (limits []string, err error) 
 			}
 			return keeps
 		}
-		e, made := p.prepare(c)
+		e, made := p.prepare(ctx, c)
 		if made.Fields == nil {
 			continue
 		}

@@ -2,6 +2,7 @@ package undelete
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,7 +19,7 @@ import (
 const maxFormer = 5
 
 // prepare decodes a candidate and returns its manifest, which has no Fields if the object is left out or unreadable.
-func (p *planner) prepare(c *candidate) (e *query.Entry, made object.Object) {
+func (p *planner) prepare(ctx context.Context, c *candidate) (e *query.Entry, made object.Object) {
 	e = p.decodeCandidate(c)
 	earlier := c.earlier && !p.includes(deletedEarlier)
 	rebound := p.laterBinding(c)
@@ -47,6 +48,7 @@ func (p *planner) prepare(c *candidate) (e *query.Entry, made object.Object) {
 			p.plan.Warnings = warnings // the new ones are about a manifest that is not used
 			return e, object.Object{}
 		}
+		p.suspend(ctx, c, e, made)
 		advisesOther := len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.again != 0 || rebound != nil
 		if advisesOther && !c.exists() && !hasContents(e.Resource) { // other contents can be restored into a container that exists
 			p.replaces = append(p.replaces, e.Resource)
@@ -169,7 +171,7 @@ func (p *planner) warnOfVersion(c *candidate, e *query.Entry) {
 
 // noteUnselected reports an object that the label selector leaves out, if it selects its owner or objects in it.
 func (p *planner) noteUnselected(c *candidate, e *query.Entry) {
-	if slices.ContainsFunc(p.deletedBy(c), func(uid string) bool { return p.owners[uid] != nil }) {
+	if slices.ContainsFunc(slices.Concat(c.owners, c.ties.Owners, c.ties.Trackers), func(id string) bool { return p.owners[id] != nil }) {
 		p.skip(otherLabels, e)
 	}
 	inside := func(other *candidate) bool { return other.namespace == c.name && other.selected }

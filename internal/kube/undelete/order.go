@@ -13,11 +13,14 @@ import (
 )
 
 // order sorts the candidates so that they can be created one after the other. Dependents precede
-// their owners, whose controllers would otherwise create new ones.
+// their owners and syncs, whose controllers would otherwise create new ones.
 func (p *planner) order() {
-	owners, held := make(map[string]string), make(map[string]bool)
+	byID, held := make(map[string]*candidate), make(map[string]bool)
 	for _, c := range p.candidates {
-		owners[c.uid], held[c.uid] = c.owner, c.held && !c.exists() && c.uid != ""
+		held[c.uid] = c.held && !c.exists() && c.uid != ""
+		for _, id := range c.ties.IDs {
+			byID[id] = c
+		}
 	}
 	p.maker.Holds = func(uid string) bool { return held[uid] }
 	place := func(c *candidate) object.Resource {
@@ -27,8 +30,12 @@ func (p *planner) order() {
 		return c.resource
 	}
 	depth := func(c *candidate) (n int) {
-		for uid := c.owner; uid != "" && n < 10; uid = owners[uid] { // references can form a cycle
-			n++
+		for ; c != nil && n < 10; n++ { // references can form a cycle
+			above := cmp.Or(c.owner, cmp.Or(c.ties.Trackers...))
+			if c.owner == "" && byID[above] == nil {
+				break
+			}
+			c = byID[above]
 		}
 		return n
 	}

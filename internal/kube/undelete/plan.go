@@ -2,10 +2,11 @@
 // It never writes to the store. New makes a Plan in four steps:
 //
 //  1. Select a version of each requested object (selection.go), with the contents of namespaces
-//     and definitions (contents.go) and what was deleted with its owner (dependents.go).
+//     and definitions (contents.go) and what went with it (dependents.go).
 //  2. Index the related objects, such as the volumes of claims (related.go).
 //  3. Order the candidates (order.go).
-//  4. Make the manifest of each, or leave it out (manifest.go), for kubectl or for Plan.Apply.
+//  4. Make the manifest of each, or leave it out (manifest.go), for kubectl or for Plan.Apply. Suspend a sync
+//     whose repository has moved on (syncs.go).
 //
 // Invariant: only index.go decodes the history for a plan, and it decodes the versions of a key at most once.
 // A new rule adds a fact to the index, or a row to related.go, but no scan.
@@ -31,6 +32,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -49,6 +51,7 @@ type Request struct {
 	Include    []string  // overrides reasons to leave objects out; see Includable
 	NoContents bool      // restore namespaces and definitions without the objects in them
 	Apply      bool      // plan for Plan.Apply, not for kubectl: nothing is masked, and existing objects may be completed
+	Running    bool      // suspend no sync
 	JSON       bool      // the manifests are JSON, not YAML
 	Hint       string    // ends the error if nothing is found
 
@@ -64,6 +67,8 @@ type Plan struct {
 
 	Skipped    map[Reason]map[string][]string // the titles of the objects that are left out, by kind
 	Warnings   []string
+	Lost       []string // with Request.Apply, the Secrets and claims that cannot return, and why
+	Suspended  []Suspension
 	Empty      error  // why there is nothing to restore, if that is a failure
 	Incomplete error  // names the objects that were requested, but have no manifest
 	Truncated  bool   // a warning says that older versions are missing
@@ -84,10 +89,12 @@ type planner struct {
 	index       map[string]history // by key
 	candidates  []*candidate
 	byKey       map[string]*candidate
-	owners      map[string]*candidate    // by UID, those whose dependents were collected
+	owners      map[string]*candidate    // by their IDs, those whose dependents were collected
 	definitions map[string]object.Object // by key
+	inputs      map[gitops.Link]input    // the sources and parents of syncs
 
 	unreadable []string
+	doubted    bool              // a warning names unreadable objects that may be dependents
 	keyAdvice  string            // the query.DecryptAdvice for any of them
 	refused    []string          // named objects that are left out
 	replaces   []object.Resource // of the objects that this run may create, and for which a warning advises a different restore
@@ -100,7 +107,7 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	p := &planner{
 		Store: store, Request: r, plan: Plan{Skipped: make(map[Reason]map[string][]string)},
 		index: make(map[string]history), byKey: make(map[string]*candidate),
-		owners: make(map[string]*candidate), definitions: make(map[string]object.Object),
+		owners: make(map[string]*candidate), definitions: make(map[string]object.Object), inputs: make(map[gitops.Link]input),
 	}
 	if err := p.selectCandidates(ctx); err != nil {
 		return nil, err

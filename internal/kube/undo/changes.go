@@ -9,10 +9,13 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/format/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -34,8 +37,8 @@ type observer struct {
 func observe(ctx context.Context, store *query.Store, r Request) (*observer, error) {
 	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
 	for _, stage := range []func(context.Context) error{
-		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readEdits, o.checkExclusions, o.checkWriters,
-		o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
+		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readRequests, o.readEdits,
+		o.checkExclusions, o.checkWriters, o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
 	} {
 		if err := stage(ctx); err != nil {
 			return nil, err
@@ -243,9 +246,11 @@ func (o *observer) readReleases(ctx context.Context) error {
 func (o *observer) readNearby(ctx context.Context) error {
 	nearby, searched := make(differences), make(map[string]bool)
 	for _, c := range o.changes {
-		if c.IsSync() && c.Then.Version != nil && (c.Missing() || c.Differs()) { // it prunes in any namespace
+		switch {
+		case c.Then.Version == nil, c.Routine, !c.Missing() && !c.Differs():
+		case c.IsSync(), c.Resource.Group == gitops.FluxSources, c.Missing() && c.Record() != helm.Release{}: // they prune in any namespace
 			searched[""] = true
-		} else if c.Missing() && !c.Routine {
+		case c.Missing(), writers.IsCustom(c.Resource), c.Namespace != "" && !c.Instructs():
 			searched[o.scope(c.ContentsIn())] = true
 		}
 	}
@@ -256,10 +261,7 @@ func (o *observer) readNearby(ctx context.Context) error {
 		}
 		maps.Copy(nearby, all)
 	}
-	maps.DeleteFunc(nearby, func(_ string, d *difference) bool {
-		survives := d.latest != nil && d.latest.Created <= o.Revision && !gitops.IsSync(d.Group())
-		return d.earlier == nil || survives
-	})
+	o.addDeleted(nearby)
 	comesOrGoes := func(c *decide.Change) bool { return c.Then.Version == nil || c.Now.Version == nil }
 	var kinds []string
 	if len(o.Targets)+len(o.Labels) > 0 {
@@ -270,17 +272,60 @@ func (o *observer) readNearby(ctx context.Context) error {
 	if o.selects(func(c *decide.Change) bool { return c.Instructs() && c.Differs() }) { // a sync may have adopted one
 		kinds = slices.Concat(kinds, []string{"Namespace"})
 	}
-	if kinds != nil {
-		all, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) }))
-		if err != nil {
-			return err
-		}
-		maps.Copy(nearby, all)
+	if kinds == nil {
+		return nil
 	}
-	for key, d := range nearby {
+	return o.addWhere(ctx, func(e *query.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) })
+}
+
+// addDeleted adds the deleted objects among some differences, and the changed syncs and owners through which a revert can reach them.
+func (o *observer) addDeleted(all differences) {
+	var queue []*difference
+	survivors := make(map[[2]string][]*difference) // by namespace and name
+	for _, d := range all {
+		survives := d.latest != nil && d.latest.Created <= o.Revision
+		switch id := [2]string{d.Namespace, d.Name}; {
+		case d.earlier == nil:
+		case survives && !gitops.IsSync(d.Group()) && !kubemeta.Read(d.latest.Value).Deleting:
+			survivors[id] = append(survivors[id], d)
+		default:
+			queue = append(queue, d)
+		}
+	}
+	for ; len(queue) > 0; queue = queue[1:] {
+		if o.changes[queue[0].Key] == nil {
+			o.add(o.decode(queue[0]), false)
+		}
+		c := o.changes[queue[0].Key]
+		for _, ref := range model.Owners(c.Then.Fields) {
+			id := [2]string{c.Namespace, nested.String(ref, "name")}
+			queue = append(queue, survivors[id]...)
+			delete(survivors, id)
+		}
+	}
+}
+
+// addWhere adds the matching changes that are not selected.
+func (o *observer) addWhere(ctx context.Context, matches func(*query.Entry) bool) error {
+	all, err := o.compare(ctx, o.where(matches))
+	for key, d := range all {
 		if o.changes[key] == nil {
 			o.add(o.decode(d), false)
 		}
 	}
-	return nil
+	return err
+}
+
+// readRequests adds the requests from which controllers have since filled the changed Secrets.
+func (o *observer) readRequests(ctx context.Context) error {
+	wanted := make(map[[2]string]bool)
+	for _, c := range o.changes {
+		if resource := gitops.RequestsFor(c.Then.Fields); c.Is("Secret") && resource != "" {
+			wanted[[2]string{resource, c.Namespace}] = true
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	return o.addWhere(ctx, func(e *query.Entry) bool { return wanted[[2]string{e.Group(), e.Namespace}] })
 }

@@ -25,6 +25,7 @@ type pass struct {
 
 	api, trial *apply.API // trial is always a dry run
 
+	missing   map[string]bool // the titles of the objects that it could not recreate
 	outcomes  []outcome
 	completed []*decide.Step // an earlier run had recreated their objects only in part
 	needless  []*decide.Step // their objects were only stored in another API version
@@ -51,6 +52,12 @@ func (r *pass) add(o outcome) {
 	r.outcomes = append(r.outcomes, o)
 	if r.report != nil {
 		r.report(o)
+	}
+}
+
+func (r *pass) trace(all ...apply.Trace) {
+	if !r.dryRun {
+		r.Traces = append(r.Traces, all...)
 	}
 }
 
@@ -89,9 +96,12 @@ func (r *pass) each(ctx context.Context, due func(decide.Phase) bool) error {
 }
 
 func (r *pass) take(ctx context.Context, o *outcome) error {
+	lost := slices.IndexFunc(o.step.After, func(title string) bool { return r.missing[title] })
 	switch err := r.checkRetained(o.step); {
 	case err != nil:
 		return err
+	case lost >= 0 && !r.dryRun:
+		return apply.Endangers(o.step.After[lost])
 	case o.step.Action == decide.Retain:
 		return r.retain(ctx, o)
 	case o.step.Action == decide.Delete:
@@ -117,6 +127,7 @@ func (r *pass) recreate(ctx context.Context) error {
 	if r.deleted == nil {
 		return nil
 	}
+	r.missing = make(map[string]bool)
 	plan := r.deleted.Subset(func(title string) bool {
 		s := r.returning[title]
 		if s == nil {
@@ -130,16 +141,23 @@ func (r *pass) recreate(ctx context.Context) error {
 	})
 	report := func(o apply.Outcome) {
 		s := r.returning[o.Title]
+		if o.Result == apply.Failed {
+			r.missing[o.Title] = true
+		}
 		switch {
 		case s == nil: // it is unreadable, and already a problem
 		case o.Result != apply.Failed && s.Action == decide.Complete && !slices.Contains(r.Steps, s):
 		case o.Result != apply.Exists:
 			r.add(outcome{Outcome: o, step: s})
-		case s.Action == decide.Recreate && !r.done[s]:
+		case s.Action != decide.Recreate, r.done[s]:
+		case s.Replaceable():
+			r.add(outcome{Outcome: apply.Outcome{Title: o.Title, Result: apply.Noted, Text: "its controller has already created it again"}, step: s})
+		default:
 			r.add(outcome{Outcome: apply.Failure(o.Title, errCreated), step: s})
 		}
 	}
-	_, err := plan.Apply(ctx, r.client, apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
+	result, err := plan.Apply(ctx, r.client, apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
+	r.trace(result.Traces...)
 	for _, o := range plan.Objects {
 		s := r.returning[o.Title]
 		if o.Written && s != nil && s.Action == decide.Complete {

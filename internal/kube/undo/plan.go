@@ -1,6 +1,6 @@
 // Package undo returns live Kubernetes objects to an earlier state.
 //
-//	observe (changes.go, edits.go, context.go) ─▶ package decide ─▶ Plan.Check ─▶ Plan.Apply
+//	observe (changes.go, edits.go, context.go) ─▶ package decide ─▶ Plan.Check ─▶ Plan.Apply ─▶ apply.Recheck
 //
 // New reads only the store. Check and Apply talk only to an API server, and hand deleted objects to package undelete.
 //
@@ -35,6 +35,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
@@ -82,7 +83,9 @@ type Plan struct {
 	served    map[*decide.Step]map[string]any // the object from which the target was last made
 	postponed bool                            // a gate has refused a step
 
-	retained map[*decide.Step]bool // by Apply
+	// Set by Apply.
+	retained map[*decide.Step]bool
+	Traces   []apply.Trace
 }
 
 // New makes a plan, which stays valid after the store is closed. The store must have the cluster's current state.
@@ -115,7 +118,7 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 
 // planRecreation lets package undelete order the deleted objects, and drop those that Kubernetes creates.
 func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request) (err error) {
-	request := undelete.Request{Revision: r.Revision, Apply: true}
+	request := undelete.Request{Revision: r.Revision, Apply: true, Running: slices.Contains(r.Include, decide.Suspended)}
 	if slices.Contains(r.Include, decide.Jobs) {
 		request.Include = []string{undelete.Reason(manifest.Ended).Override()}
 	}
@@ -148,6 +151,12 @@ func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request)
 	for _, o := range p.deleted.Objects {
 		if s := p.returning[o.Title]; s != nil && s.Action == decide.Recreate { // Check finds out what is left to complete
 			steps = append(steps, s)
+		}
+	}
+	for _, sync := range p.deleted.Suspended {
+		if s := p.returning[sync.Title]; s != nil && s.Action == decide.Recreate {
+			s.Notes = append(s.Notes, sync.Text)
+			p.Offer("Resume a sync once its repository is fixed. Before that, it may PRUNE what has returned", decide.Command{Kubectl: sync.Resume})
 		}
 	}
 	if slices.ContainsFunc(p.Steps, func(s *decide.Step) bool { return s.Action == decide.Recreate && !s.Routine }) {

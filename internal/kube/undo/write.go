@@ -41,7 +41,11 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		if why := o.step.Loss(current); why != "" {
 			return errors.New(why)
 		}
-		return r.api.Delete(ctx, path, current, o.step.Orphans)
+		if err := r.api.Delete(ctx, path, current, o.step.Orphans); err != nil {
+			return err
+		}
+		r.trace(apply.Trace{Title: o.Title, Path: path, Fields: current, Deleted: true})
+		return nil
 	})
 	if client.Code(err) == http.StatusNotFound { // it may have gone with its owner
 		return nil
@@ -69,9 +73,24 @@ func (r *pass) revert(ctx context.Context, o *outcome) error {
 			entries = []any{map[string]any{}} // an empty list would leave them unchanged
 		}
 		model.SetEntries(current, entries)
-		_, err := r.api.Write(ctx, http.MethodPut, path, current)
+		stored, err := r.api.Write(ctx, http.MethodPut, path, current)
+		if err == nil {
+			r.trace(apply.Trace{Title: o.Title, Path: path, Fields: stored, Lost: r.lost(o.step, written)})
+		}
 		return err
 	})
+}
+
+// lost returns the Trace.Lost of a reverted object.
+func (r *pass) lost(s *decide.Step, written map[string]any) func(map[string]any) string {
+	before := r.served[s]
+	return func(current map[string]any) string {
+		current, err := asStored(current)
+		if err != nil {
+			return err.Error()
+		}
+		return s.Relapse(before, written, current)
+	}
 }
 
 // convert returns the current object in the API version of the earlier one.

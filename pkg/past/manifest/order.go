@@ -10,12 +10,13 @@ import (
 // applyOrder lists built-in resources, each after what it needs. All others, including custom
 // ones, take the place of the empty name. Resources that may refuse other objects come last.
 var applyOrder = []string{
-	"namespaces", "customresourcedefinitions",
+	"namespaces",
 	"serviceaccounts", "clusterroles", "clusterrolebindings", "roles", "rolebindings",
 	"networkpolicies",
 	"secrets", "configmaps",
 	"priorityclasses", "runtimeclasses", "storageclasses", "volumeattributesclasses", "persistentvolumes", "persistentvolumeclaims",
-	"limitranges", // after the claims, which may be older and exceed them
+	"customresourcedefinitions", // after Secrets and claims: controllers create its resources as soon as it is served
+	"limitranges",               // after the claims, which may be older and exceed them
 	"resourceclaimtemplates", "resourceclaims",
 	"services", "endpoints", "endpointslices",
 	"poddisruptionbudgets", "controllerrevisions", "replicasets", // their owners adopt them, and continue their numbering

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
 )
@@ -65,6 +66,7 @@ func (m *Maker) skipReason(o object.Object) string {
 		return Controlled
 	case kind == "ConfigMap" && o.Name() == "kube-root-ca.crt",
 		kind == "ServiceAccount" && o.Name() == "default" && !Customized(o),
+		kind == "Secret" && gitops.IsTemporary(o.Fields),
 		kind == "Endpoints" && m.selecting[id],
 		kind == "Pod" && nested.String(o.Fields, "metadata", "annotations", "kubernetes.io/config.mirror") != "",
 		label != nil && slices.Contains(label[1:], nested.String(o.Fields, "metadata", "labels", label[0])):

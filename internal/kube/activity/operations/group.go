@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
@@ -87,21 +88,25 @@ type grouper struct {
 	previous *Operation // of the last write
 	latest   map[actor]*Operation
 	releases map[helm.Release]*Operation
-	deleting map[string]*Operation // by the identities of the objects that it has deleted
+	deleting map[string]*Operation // by the keys of the objects that it has deleted
 	runs     map[gitops.Link]*run  // the latest of each sync
 	written  map[string]*Operation // the latest that has written an ApplicationSet, by its UID
+
+	roots    map[*cascade.Node]*cascade.Node
+	cascades map[*cascade.Node]*Operation // by root
 }
 
 // group assigns each write to the first of these that applies:
 //
-//  1. the operation that has deleted its object, or that object's owner, sync, namespace or definition
+//  1. the operation that has deleted its object, or one that it went with; see package cascade
 //  2. the run of the sync that tracks its object
 //  3. the run of Helm that is at work on its release
 //  4. the command of the same user and program that has just written
 //  5. a new operation
-func group(writes []*Write) []*Operation {
+func group(writes []*Write, roots map[*cascade.Node]*cascade.Node) []*Operation {
 	g := &grouper{latest: make(map[actor]*Operation), releases: make(map[helm.Release]*Operation), deleting: make(map[string]*Operation)}
 	g.runs, g.written = make(map[gitops.Link]*run), make(map[string]*Operation)
+	g.roots, g.cascades = roots, make(map[*cascade.Node]*Operation)
 	linkCleanups(writes)
 	for _, w := range writes {
 		g.followSync(w)
@@ -119,29 +124,18 @@ func group(writes []*Write) []*Operation {
 		if w.sync.Resource == gitops.ApplicationSets {
 			g.written[w.Ties.UID] = op
 		}
-		for _, id := range w.identities() {
-			switch w.Event() {
-			case writers.Deleted:
-				g.deleting[id] = op
-			case writers.Created:
-				delete(g.deleting, id)
-			case writers.Changed:
-			}
+		if w.deletion != nil {
+			g.cascades[roots[w.deletion]] = op
+		}
+		switch w.Event() {
+		case writers.Deleted:
+			g.deleting[w.Key()] = op
+		case writers.Created:
+			delete(g.deleting, w.Key())
+		case writers.Changed:
 		}
 	}
 	return g.all
-}
-
-// identities returns the names by which the object's later versions, dependents and contents refer to it.
-func (w *Write) identities() []string {
-	ids := []string{w.Key(), cmp.Or(w.Ties.UID, w.Key())}
-	if w.isContainer() {
-		ids = append(ids, w.resource.Kind+"/"+w.name)
-	}
-	for _, link := range w.Ties.Identities {
-		ids = append(ids, link.String())
-	}
-	return ids
 }
 
 const (
@@ -154,19 +148,14 @@ func (w *Write) isContainer() bool { return model.Builtin(w.resource.Kind).Conta
 func (w *Write) isRecord() bool { return w.record != helm.Release{} }
 
 func (g *grouper) deletionOf(w *Write) *Operation {
-	var causes []string
-	if w.Ties.Terminating {
-		causes = []string{w.Key()}
+	op := g.cascades[g.roots[w.deletion]]
+	if op == nil || !op.canLastUntil(w) {
+		return g.generatorOf(w)
 	}
-	if w.Event() == writers.Deleted {
-		causes = slices.Concat(causes, w.Ties.Owners, []string{namespaceKind + "/" + w.Namespace, definitionKind + "/" + w.resource.Name + "." + w.resource.Group})
+	if op.record != nil && op.record.Key() == w.Key() {
+		op.record = w
 	}
-	for _, id := range causes {
-		if op := g.deleting[id]; op != nil && op.canLastUntil(w) {
-			return op
-		}
-	}
-	return g.cascadeOf(w)
+	return op
 }
 
 func (op *Operation) canLastUntil(w *Write) bool {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/query"
@@ -31,6 +32,7 @@ type Write struct {
 	at       time.Time
 	record   helm.Release // if the object is its record
 	fields   []field
+	deletion *cascade.Node // of which it is a step
 
 	sync    gitops.Link // if the object is one
 	trigger bool        // it only starts or ends a run of a sync
@@ -64,19 +66,17 @@ func Read(ctx context.Context, o *query.Store, s past.Selection, by writers.Name
 	}
 	var writes []*Write
 	summary := o.NewSummary(by)
-	summary.OnRoutine = func(l *query.LogLine) {
-		if showsProgress(syncAt(o, l.Key()), l) {
+	deleted := newDeletions()
+	add := func(l *query.LogLine, edit bool) {
+		deletion := deleted.add(l)
+		edit = edit && (selected(l.Key()) || l.Event() == writers.Deleted)
+		if edit || showsProgress(syncAt(o, l.Key()), l) {
 			w := newWrite(o, *l)
-			w.routine, writes = true, append(writes, w)
+			w.routine, w.deletion, writes = !edit, deletion, append(writes, w)
 		}
 	}
-	summary.OnEdit = func(l *query.LogLine) {
-		if selected(l.Key()) || l.Event() == writers.Deleted {
-			writes = append(writes, newWrite(o, *l))
-		} else {
-			summary.OnRoutine(l)
-		}
-	}
+	summary.OnRoutine = func(l *query.LogLine) { add(l, false) }
+	summary.OnEdit = func(l *query.LogLine) { add(l, true) }
 	activities, _, err := summary.Read(ctx, wider, true)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func Read(ctx context.Context, o *query.Store, s past.Selection, by writers.Name
 	if err := complete(ctx, *o, aroundRuns(writes)); err != nil {
 		return nil, err
 	}
-	all := slices.DeleteFunc(group(writes), func(op *Operation) bool {
+	all := slices.DeleteFunc(group(writes, deleted.roots()), func(op *Operation) bool {
 		return !slices.ContainsFunc(op.Writes, func(w *Write) bool { return selected(w.Key()) }) ||
 			!slices.ContainsFunc(op.Writes, func(w *Write) bool { return w.IsBy(by) })
 	})
@@ -125,7 +125,7 @@ func complete(ctx context.Context, o query.Store, writes []*Write) error {
 			if w := brief[l.Revision]; w != nil && w.Key() == l.Key() {
 				l.User = w.User
 				full := newWrite(&o, *l)
-				full.routine = w.routine
+				full.routine, full.deletion = w.routine, w.deletion
 				*w = *full
 			}
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
-	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -108,9 +107,7 @@ func (g *grouper) followSync(w *Write) {
 	}
 }
 
-func hasRuns(sync gitops.Link) bool {
-	return sync.Resource == gitops.Applications || sync.Resource == gitops.Kustomizations
-}
+func hasRuns(sync gitops.Link) bool { return gitops.ControllerOf(sync.Resource).Program != "" }
 
 // syncRunOf returns the operation of the run that has made a write, or nil.
 func (g *grouper) syncRunOf(w *Write) *Operation {
@@ -131,11 +128,9 @@ func (g *grouper) syncRunOf(w *Write) *Operation {
 		r.op = g.begin(actor{})
 		r.op.run = r
 	}
-	r.op.actor = actor{user: cmp.Or(r.op.actor.user, w.User), manager: toolOf[link.Resource]}
+	r.op.actor = actor{user: cmp.Or(r.op.actor.user, w.User), manager: gitops.ControllerOf(link.Resource).Program}
 	return r.op
 }
-
-var toolOf = map[string]string{gitops.Applications: "argocd", gitops.Kustomizations: "flux"}
 
 // syncOf returns the sync that tracks an object, or that is creating it as its namespace.
 func (g *grouper) syncOf(w *Write) (found gitops.Link) {
@@ -167,18 +162,13 @@ func (r *run) includes(w *Write) bool {
 	return r.start.at.IsZero() || w.at.Sub(r.start.at) <= maxDuration
 }
 
-// cascadeOf returns the operation that has made a GitOps controller delete an object, or nil.
-func (g *grouper) cascadeOf(w *Write) *Operation {
-	if w.Event() != writers.Deleted && w.Ties.Status != helm.Uninstalling {
+// generatorOf returns the operation whose edit of an ApplicationSet has made its controller delete an object, or nil.
+func (g *grouper) generatorOf(w *Write) *Operation {
+	if w.Event() != writers.Deleted {
 		return nil
 	}
-	for _, link := range w.Ties.Trackers {
-		if op := g.deleting[link.String()]; op != nil && op.canLastUntil(w) {
-			return op
-		}
-	}
 	const reaction = time.Minute // of a set that has lost an element
-	for _, owner := range w.Ties.Owners {
+	for _, owner := range w.Ties.Cascade.Owners {
 		if op := g.written[owner]; op != nil && w.routine && w.at.Sub(op.last.at) <= reaction {
 			return op
 		}

@@ -44,8 +44,8 @@ func (p *Plan) Advise(a Advice) {
 	to.Afterwards = appendNew(to.Afterwards, a.Afterwards)
 }
 
-// offer adds a command that the user may want later.
-func (p *Plan) offer(why string, c Command) {
+// Offer adds a command that the user may want later.
+func (p *Plan) Offer(why string, c Command) {
 	i := slices.IndexFunc(p.Options, func(other Advice) bool { return other.Why == why })
 	if i < 0 {
 		i = len(p.Options)
@@ -101,7 +101,7 @@ func (d *decider) advise() {
 	d.adviseOnDeletions()
 	d.adviseOnOutside()
 	for _, it := range d.items {
-		if it.Is("PersistentVolumeClaim") && !it.Routine && (it.step != nil || it.Selected && it.Now.exists()) {
+		if it.Is("PersistentVolumeClaim") && !it.Routine && (it.step != nil || it.Now.exists() && (it.Selected || it.left == Outside)) {
 			d.checkVolume(it)
 		}
 	}

@@ -3,6 +3,7 @@ package decide_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/query"
+	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -34,6 +36,7 @@ import (
 //	log                          list the operations since the moment
 //	$ [TYPE/NAME…] [FLAG=VALUE…] plan an undo, by default of all namespaces; the flags are n, by, op, until, exclude,
 //	                             include, and refuse for a volume that cannot be retained
+//	undelete TYPE/NAME…          plan an undelete with --apply
 //	managers                     list the field managers that the last plan leaves
 //	who                          list the verdicts of the last plan
 //	? MESSAGE                    ask the last plan about a refusal of the API server
@@ -74,6 +77,8 @@ func play(t *testing.T, script string) string {
 			}
 		case "log":
 			results = h.operations()
+		case "undelete":
+			results = describeUndelete(h.undelete(strings.Fields(args)...))
 		case "managers":
 			for _, s := range plan.Steps {
 				fields := map[string]any{"metadata": map[string]any{"managedFields": s.Managers(s.Now.Fields)}}
@@ -126,6 +131,29 @@ func (h *history) plan(args string) (*undo.Plan, error) {
 	return undo.New(h.t.Context(), store, r)
 }
 
+func (h *history) undelete(refs ...string) *undelete.Plan {
+	r := undelete.Request{Apply: true}
+	for _, ref := range refs {
+		r.Targets = append(r.Targets, query.KeyTarget(h.object(ref).key))
+	}
+	plan, err := undelete.New(h.t.Context(), &query.Store{Reader: h, Prefix: "/", Server: true, InUse: true}, r)
+	testaid.Must(h.t, err)
+	return plan
+}
+
+func describeUndelete(p *undelete.Plan) (lines []string) {
+	for _, o := range p.Objects {
+		lines = append(lines, "create "+o.Title)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(p.Skipped)) {
+		lines = append(lines, fmt.Sprintf("left out (%s) %v", reason, p.Skipped[reason]))
+	}
+	for _, sync := range p.Suspended {
+		lines = append(lines, sync.Title+" "+sync.Text)
+	}
+	return slices.Concat(lines, p.Lost, p.Warnings)
+}
+
 func (h *history) operations() (rows []string) {
 	report, err := operations.Read(h.t.Context(), &query.Store{Reader: h, Prefix: "/"}, past.In(past.Prefix("/")), nil)
 	testaid.Must(h.t, err)
@@ -148,6 +176,9 @@ func describe(p *undo.Plan) (lines []string) {
 		}
 		for _, need := range s.Needs {
 			details = append(details, "needs "+need.Name)
+		}
+		if s.Action == decide.Revert && len(s.After) > 0 {
+			details = append(details, "after "+strings.Join(s.After, ", "))
 		}
 		if s.Action == decide.Recreate && s.Target != nil {
 			for _, f := range change.Compare(s.Then.Fields, s.Target) {

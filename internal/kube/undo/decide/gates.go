@@ -42,7 +42,7 @@ func (s *Step) Phase() Phase {
 		return admitting
 	case s.Action == Delete && s.holdsData():
 		return destroying
-	case s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
+	case s.unblocks, s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
 		return unblocking
 	case s.Action == Delete && s.Is("Service", "Ingress"): // it may hold the port or host of its predecessor
 		return unblocking
@@ -163,6 +163,7 @@ func (d *decider) addBackend(namespace string) {
 	for _, s := range d.plan.Steps {
 		needed := s.Namespace == namespace && !s.custom() && !s.Is("ResourceQuota") // the server may also need these:
 		needed = needed || s.Is("Namespace", "CustomResourceDefinition", "ClusterRole", "ClusterRoleBinding", "PriorityClass", "PersistentVolume")
+		needed = needed || s.Action == Recreate && s.irreplaceable() // the webhook's server may be a controller that would replace it
 		s.First = s.First || needed && s.restores()
 	}
 }

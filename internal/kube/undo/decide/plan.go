@@ -5,7 +5,8 @@
 //  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go, later.go).
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go, secrets.go), and a suspended sync (sync.go).
-//  3. Choose the deleted objects that return (recreate.go), but no operator that would finish a deletion (finalizers.go).
+//  3. Choose the deleted objects that return (cascades.go, recreate.go), but no operator that would finish a deletion (finalizers.go).
+//     Remove the requests that would make a controller replace a restored key (secrets.go).
 //  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go, pruning.go).
 //  5. Order the steps, with those first that admission depends on (gates.go).
 //  6. Say what the user can do about the rest (advice.go, claims.go).
@@ -22,6 +23,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 )
 
@@ -88,10 +90,12 @@ type Step struct {
 	Cause  Cause
 	Target map[string]any // the object to write; nil to recreate it exactly as it was
 	Notes  []string
-	First  bool    // admission of other steps may depend on it
-	Needs  []*Step // they retain the volumes that it endangers
+	First  bool     // admission of other steps may depend on it
+	Needs  []*Step  // they retain the volumes that it endangers
+	After  []string // the titles of the Secrets and claims that must be back first
 
-	Orphans bool // its deletion leaves the dependents
+	Orphans  bool // its deletion leaves the dependents
+	unblocks bool // its object would make a controller override another step
 }
 
 // Cause says what has happened to an object.
@@ -158,6 +162,9 @@ type decider struct {
 	syncs        map[gitops.Link]*Live
 	stoppedSyncs map[string]bool  // by resource
 	adopted      map[string]*item // by key
+
+	account cascade.Account
+	byNode  map[*cascade.Node]*item
 }
 
 // New makes a plan. It does not modify its arguments. Its only error is a MidReleaseError.
@@ -181,6 +188,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	}
 	d.keepDependencies()
 	d.planRecreation()
+	d.dropRequests()
 	d.retainVolumes()
 	d.order()
 	d.warnOfReleases()

@@ -3,25 +3,52 @@ package decide
 import (
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
-	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
 
 // planRecreation handles the deleted objects.
 func (d *decider) planRecreation() {
+	d.findCascades()
 	chosen := d.chooseDeleted()
 	for _, it := range d.items {
 		switch {
 		case chosen[it]:
 			d.recreate(it)
+		case !it.Selected && len(it.remadeBy) > 0:
+			d.leaveLost(it)
 		case !it.Selected, it.Routine, it.Now.exists(), !it.Then.exists():
 		case it.skip != "":
 			d.leave(it.skip, it, "")
 		default:
 			d.leave(d.reasonToStayDeleted(it), it, "")
 		}
+	}
+	for _, it := range d.items {
+		for _, above := range it.remadeBy {
+			if above.step != nil && chosen[it] {
+				above.step.After = append(above.step.After, it.Title)
+			}
+		}
+	}
+}
+
+// leaveLost names a Secret or claim that a step needs, but that cannot return.
+func (d *decider) leaveLost(it *item) {
+	went := "it went with " + it.remadeBy[0].Title
+	switch {
+	case it.Now.Terminating():
+		d.leave(Outside, it, went+", and is still being deleted")
+	case it.Now.exists() && !it.Differs():
+	case it.spared():
+		d.leave(it.skip, it, went+", whose controller may replace it")
+	case it.Now.exists():
+		d.leave(Outside, it, went+", and another one has taken its place")
+		if it.Is("Secret") {
+			d.offerSecret(&it.Object, Controlled)
+		}
+	default: // its writers are excluded
+		d.leave(Excluded, it, went+", whose controller may replace it")
 	}
 }
 
@@ -91,94 +118,15 @@ func (d *decider) reasonToStayDeleted(it *item) Reason {
 	if reason := it.reasonToLeave(writers.Deleted, nil); reason != "" || len(owners) == 0 || d.includes(Controlled) {
 		return reason
 	}
-	if slices.ContainsFunc(owners, func(ref any) bool { return d.Graph.byUID[nested.String(ref, "uid")] != nil }) {
-		return ""
+	chain := []*item{it}
+	if it.irreplaceable() { // an owner that exists recreates those between them
+		chain = append(chain, d.above(it)...)
+	}
+	for _, link := range chain {
+		lives := func(uid string) bool { return d.Graph.byUID[uid] != nil }
+		if link != it && link.Replaced() || slices.ContainsFunc(link.node.Owners, lives) {
+			return ""
+		}
 	}
 	return Controlled
-}
-
-// chooseDeleted returns the missing objects that no controller replaces, and those that were deleted with them.
-func (d *decider) chooseDeleted() map[*item]bool {
-	chosen, parents := make(map[*item]bool), make(map[string]*item)
-	choose := func(it *item) {
-		if chosen[it] {
-			return
-		}
-		chosen[it] = true
-		safe := it.Now.exists() || d.assess(Recreate, it, it.Then.Fields)
-		if safe && it.obstacle == "" && (!it.Routine || it.Is("ReplicaSet")) && (!it.runsOnce() || d.includes(Jobs)) {
-			parents[model.UID(it.Then.Fields)], parents[it.Resource.Kind+"/"+it.Name] = it, it
-		}
-	}
-	candidates := slices.DeleteFunc(slices.Clone(d.items), func(it *item) bool {
-		return !it.Missing() || it.spared() || it.reasonToLeave(writers.Deleted, nil) == Excluded
-	})
-	for _, it := range candidates {
-		if it.wanted() && d.reasonToStayDeleted(it) == "" {
-			choose(it)
-		}
-	}
-	syncs := d.changedSyncs()
-	for before := -1; before < len(chosen); {
-		before = len(chosen)
-		for _, it := range candidates {
-			if it.wentWith(parents) || it.prunedBy(syncs, parents) {
-				choose(it)
-			}
-		}
-	}
-	return chosen
-}
-
-// wentWith reports whether an object was deleted with its owner, or if it has none, with its
-// namespace or definition. parents has the returning objects, by UID and as KIND/NAME.
-func (it *item) wentWith(parents map[string]*item) bool {
-	if it.Is("Secret") && it.err() != nil { // its owners are unknown
-		return true
-	}
-	var owners []*item
-	for _, ref := range model.Owners(it.Then.Fields) {
-		owners = append(owners, parents[nested.String(ref, "uid")])
-	}
-	if len(owners) > 0 && !slices.ContainsFunc(owners, func(owner *item) bool { return owner != nil }) {
-		return false
-	}
-	// What a controller had already removed, such as a failed replica, stays deleted.
-	controlled := it.reasonToLeave(writers.Deleted, nil) == Controlled && (it.custom() || len(owners) == 0)
-	all := append(owners, parents["Namespace/"+it.Namespace], parents["CustomResourceDefinition/"+it.resourceName()])
-	return slices.ContainsFunc(all, func(parent *item) bool {
-		return parent != nil && (!controlled || parent.deletion().Revision <= it.deletion().Revision)
-	})
-}
-
-// changedSyncs indexes the syncs among the changes by their earlier UIDs and links.
-func (d *decider) changedSyncs() map[string]*item {
-	syncs := make(map[string]*item)
-	for _, it := range d.items {
-		for _, link := range gitops.Identities(it.resourceName(), it.Then.Fields) {
-			syncs[link.String()], syncs[model.UID(it.Then.Fields)] = it, it
-		}
-	}
-	return syncs
-}
-
-// prunedBy is wentWith for the objects of a sync. A sync that is only reverted applies its objects
-// again by itself, but its claims must be there first, or it would start on empty volumes.
-func (it *item) prunedBy(syncs, parents map[string]*item) bool {
-	above := []*item{it}
-	for i := 0; i < len(above); i++ {
-		for _, id := range gitops.Parents(above[i].Then.Fields) {
-			if sync := syncs[id]; sync != nil && !slices.Contains(above, sync) {
-				above = append(above, sync)
-			}
-		}
-	}
-	ownerless := len(model.Owners(it.Then.Fields)) == 0 // an operator may copy the marks of its resource
-	return ownerless && slices.ContainsFunc(above[1:], func(sync *item) bool {
-		if parents[model.UID(sync.Then.Fields)] != nil {
-			return sync.deletion().Revision <= it.deletion().Revision
-		}
-		reverted := sync.step != nil && sync.step.Action == Revert && !Same(gitops.Inputs(sync.Now.Fields), gitops.Inputs(sync.step.Target))
-		return reverted && it.kind().Irreplaceable
-	})
 }

@@ -134,6 +134,22 @@ func (c *Change) Deviation(sent, stored map[string]any) string {
 	return ChangedPaths(c.view(sent), c.view(stored))
 }
 
+// Relapse names the fields that a revert has changed from before to written, and that have since changed again.
+func (c *Change) Relapse(before, written, current map[string]any) string {
+	before, written, current = c.view(before), c.view(written), c.view(current)
+	var paths []string
+	for _, lost := range change.Compare(current, nested.Map(merge(current, before, written))) {
+		// That merge replaces whole lists, in which a controller may have changed other items.
+		overlaps := func(f change.Field) bool {
+			return strings.HasPrefix(f.Path, lost.Path) || strings.HasPrefix(lost.Path, f.Path)
+		}
+		if !Same(lost.Before, lost.After) && slices.ContainsFunc(change.Compare(before, written), overlaps) {
+			paths = append(paths, lost.Path)
+		}
+	}
+	return strings.Join(paths, ", ")
+}
+
 // certificate matches the start of a certificate in PEM, plain or in base64.
 var certificate = regexp.MustCompile(`-----BEGIN CERT|LS0tLS1CRUdJTiBDRVJU`)
 

@@ -101,9 +101,46 @@ func (d *decider) offerSecrets() {
 		byWriter := r.Is("Secret") && slices.Contains([]Reason{Controlled, Doubtful}, r.Reason)
 		if !offered[r.Object] && (byWriter || r.Reason == Secrets) {
 			offered[r.Object] = true
-			d.plan.offer("Take back a Secret. Its current values may be the only copy", r.undo(r.Reason))
+			d.offerSecret(r.Object, r.Reason)
 		}
 	}
+}
+
+func (d *decider) offerSecret(secret *Object, include Reason) {
+	d.plan.Offer("Take back a Secret. Its current values may be the only copy", secret.undo(include))
+}
+
+// dropRequests deletes the requests for newer keys than those that return. Their controller would issue yet another key at once.
+func (d *decider) dropRequests() {
+	for _, s := range slices.Clone(d.plan.Steps) {
+		resource, target := gitops.RequestsFor(s.Then.Fields), s.Target
+		if !s.Is("Secret") || resource == "" || s.Action != Revert && s.Action != Recreate {
+			continue
+		}
+		if target == nil {
+			target = s.Then.Fields
+		}
+		for _, it := range d.items {
+			newer := it.resourceName() == resource && it.Namespace == s.Namespace && !it.going() && it.Now.Created > s.Then.Revision
+			if c := gitops.ControllerOf(resource); newer && c.Rejects(it.Now.Fields, target, s.Now.Fields) {
+				d.dropRequest(it, s, c.Name)
+			}
+		}
+	}
+}
+
+func (d *decider) dropRequest(request *item, secret *Step, controller string) {
+	if request.spared() {
+		secret.Notes = append(secret.Notes, "will not last: "+controller+" issues a new key as long as "+request.Title+" exists")
+		return
+	}
+	if request.step == nil || request.step.Action != Delete {
+		d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(s *Step) bool { return s == request.step })
+		d.plan.Left = slices.DeleteFunc(d.plan.Left, func(r Remark) bool { return r.Object == &request.Object })
+		d.add(Delete, request, nil)
+	}
+	request.step.Notes = append(request.step.Notes, "otherwise "+controller+" replaces the key in "+secret.Title+" again")
+	request.step.unblocks = true
 }
 
 // mayBeGenerated judges a Secret without its history.

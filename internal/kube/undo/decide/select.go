@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/pkg/object"
@@ -34,6 +35,9 @@ type item struct {
 	hasData  bool // its deletion would destroy data
 	blocks   bool // a step waits until it is detached from its sync
 	risk
+
+	node     *cascade.Node // nil if there was no earlier object
+	remadeBy []*item       // if it is irreplaceable: those whose steps would have a controller replace it
 
 	generators []string // see findGenerators
 	rescued    string   // the fields that keepRescue has added to Then

@@ -29,7 +29,7 @@ func (d *decider) adviseOnSyncs() {
 		var commands []Command
 		for _, o := range slices.Backward(chain) {
 			if !o.suspended() && !d.stopped(o) {
-				commands = append(commands, o.patch(gitops.Suspend(o.resourceName())))
+				commands = append(commands, o.patch(gitops.Patch(gitops.Suspension(o.resourceName()))))
 			}
 		}
 		if len(chain) == 0 || len(commands) > 0 {
@@ -123,7 +123,7 @@ func (d *decider) goesBackToo(link gitops.Link, chain []*Live) bool {
 			return slices.Contains(gitops.Identities(s.resourceName(), s.Then.Fields), link)
 		}
 		generates := len(chain) > 1 && s.Key == chain[1].Key && s.resourceName() == gitops.ApplicationSets
-		supplies := s.Resource.Group == gitops.FluxSources && s.Name == gitops.Source(chain[0].Fields)
+		supplies := s.Resource.Group == gitops.FluxSources && s.Name == gitops.SourceOf(chain[0].Fields).Name
 		drives := s.Key == chain[0].Key || generates || supplies
 		return drives && !Same(gitops.Inputs(s.Now.Fields), gitops.Inputs(s.Target))
 	})

@@ -138,7 +138,7 @@ func (d *decider) retainVolumes() {
 			note := "keeps the data of " + claim.Title + ", in case a controller reacts to this undo by deleting the claim"
 			steps[claim] = &Step{item: it, Action: Retain, First: true, Notes: []string{note}}
 			d.plan.Steps = append(d.plan.Steps, steps[claim])
-			d.plan.offer("Release a retained volume. This ERASES it if its claim is gone", volume.patch(releasePatch(volume.Fields)))
+			d.plan.Offer("Release a retained volume. This ERASES it if its claim is gone", volume.patch(releasePatch(volume.Fields)))
 		}
 		return steps[claim]
 	}
