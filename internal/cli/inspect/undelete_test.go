@@ -367,7 +367,7 @@ func TestUndeleteAdvice(t *testing.T) {
 	undeletes(s, "ns/shop", "shop db argo", clitest.ExitOK, "configmap/early -n shop", "1 Lease (short-lived)\nkeelson:", "any of: earlier,short-lived", "add --show-secrets", "undelete crd/ships.test.io")
 	undeletes(s, "ns/shop --include=earlier", "shop db early argo", clitest.ExitOK)
 	undeletes(s, "ns/shop cm/early -n shop", "shop db early argo", clitest.ExitOK)
-	undeletes(s, "crd/ships.test.io ns/shop --include=all", "shop ships.test.io db early argo lock", clitest.ExitOK)
+	undeletes(s, "crd/ships.test.io ns/shop --include=all", "shop db early ships.test.io argo lock", clitest.ExitOK)
 	undeletes(s, "all -n shop", "shop db early argo", clitest.ExitOK)
 	undeletes(s, "ns/shop --include=everything", "", clitest.ExitUsage, "use earlier")
 

@@ -157,7 +157,7 @@ func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Cl
 	}
 	sum, err := plan.Apply(ctx, api, apply.Options{DryRun: a.dryRun, Report: a.outcomePrinter(cmd)})
 	relapsed := 0
-	if err == nil {
+	if err == nil && !a.dryRun {
 		relapsed = a.recheck(ctx, cmd, api, sum.Traces)
 	}
 	a.report.addUndelete(plan, sum)

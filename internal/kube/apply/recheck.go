@@ -40,7 +40,8 @@ func (o *Object) Trace() (Trace, bool) {
 	if o.is("Secret") { // controllers are expected to continue with other objects
 		t.Lost = func(current map[string]any) string { return ReplacedValues(t.Fields, current) }
 	}
-	return t, o.created && model.UID(o.current) != "" && lasting
+	answered := o.current["kind"] == o.Manifest["kind"] && model.UID(o.current) != "" // with the object; see lostFields
+	return t, o.created && answered && lasting
 }
 
 func isRecord(fields map[string]any) bool {
@@ -118,7 +119,8 @@ func (t Trace) writer(current map[string]any) string {
 	if sync := gitops.ControllerOf(gitops.SyncOf(t.Fields).Resource).Name; sync != "" {
 		suspect += ", probably " + sync
 	} else if owners := model.Owners(t.Fields); len(owners) > 0 {
-		suspect += ", probably the controller of " + strings.ToLower(nested.String(owners[0], "kind")) + "/" + nested.String(owners[0], "name")
+		kind := strings.ToLower(nested.String(owners[0], "kind"))
+		suspect += ", probably the controller of " + kind + "/" + nested.String(owners[0], "name")
 	}
 	return cmp.Or(strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ","), suspect)
 }

@@ -9,6 +9,7 @@ package cascade
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
@@ -25,7 +26,7 @@ type Ties struct {
 	Owners     []string
 	Trackers   []string // syncs and Helm releases
 	Containers []string // its namespace and its definition
-	Source     string   // from which a sync reads; no deletion follows this tie
+	Inputs     []string // the source and the settings that a sync reads; no deletion follows this tie
 }
 
 // TiesOf returns the ties of all given versions of an object. Without a readable one, it returns those that follow from its key.
@@ -34,10 +35,8 @@ func TiesOf(r object.Resource, namespace, name string, versions ...map[string]an
 	switch {
 	case model.Builtin(r.Kind).Container:
 		t.IDs = []string{r.Kind + "/" + name}
-	case r.Kind == "Service":
-		t.IDs = []string{"Service/" + namespace + "/" + name}
-	case r.Group == gitops.FluxSources:
-		t.IDs = []string{gitops.Link{Resource: resource, Namespace: namespace, Name: name}.String()}
+	case r.Kind == "Service", model.Builtin(r.Kind).Settings, r.Group == gitops.FluxSources:
+		t.IDs = []string{gitops.Link{Resource: strings.TrimSuffix(resource, "."), Namespace: namespace, Name: name}.String()}
 	}
 	if namespace != "" {
 		t.Containers = []string{"Namespace/" + namespace}
@@ -48,7 +47,7 @@ func TiesOf(r object.Resource, namespace, name string, versions ...map[string]an
 	for _, fields := range versions {
 		t.add(r, fields)
 		if r.Kind == "Endpoints" && fields != nil && len(model.Owners(fields)) == 0 { // the API server deletes them with their Service
-			t.Owners = appendNew(t.Owners, "Service/"+namespace+"/"+name)
+			t.Owners = appendNew(t.Owners, gitops.Link{Resource: "services", Namespace: namespace, Name: name}.String())
 		}
 		if release := helm.RecordOf(namespace, name); release.Name != "" && helm.StatusOf(fields).Removes() {
 			t.IDs = appendNew(t.IDs, gitops.ReleaseLink(release).String())
@@ -61,8 +60,8 @@ func (t *Ties) add(r object.Resource, fields map[string]any) {
 	t.IDs = appendNew(t.IDs, model.UID(fields))
 	for _, link := range gitops.Identities(r.Name+"."+r.Group, fields) {
 		t.IDs = appendNew(t.IDs, link.String())
-		if source := gitops.SourceOf(fields); source.Name != "" {
-			t.Source = source.String()
+		for _, input := range gitops.InputsOf(fields) {
+			t.Inputs = appendNew(t.Inputs, input.String())
 		}
 	}
 	for _, ref := range model.Owners(fields) {
@@ -177,11 +176,11 @@ func (a *Account) below(parent *Node) (all []*Node) {
 }
 
 // Above returns the objects that can make a controller create this one again, deleted or not: its owners and
-// trackers, their sources, and so on upwards. It leaves out those that through rejects, and what is above them.
+// trackers, their inputs, and so on upwards. It leaves out those that through rejects, and what is above them.
 func (a *Account) Above(n *Node, through func(*Node) bool) []*Node {
 	all := []*Node{n}
 	for i := 0; i < len(all); i++ {
-		for _, id := range slices.Concat(all[i].Owners, all[i].Trackers, []string{all[i].Source}) {
+		for _, id := range slices.Concat(all[i].Owners, all[i].Trackers, all[i].Inputs) {
 			for _, parent := range a.byID[id] {
 				if !slices.Contains(all, parent) && through(parent) {
 					all = append(all, parent)

@@ -35,6 +35,7 @@ type Controller struct {
 	lists      func(status, applied map[string]any) bool
 
 	// For the requests from which a controller fills Secrets:
+	request   string // their GROUP/KIND
 	issues    string // the annotation, on both, that says for which object
 	key       string // the entry that it replaces unless that matches its newest request
 	temporary string // the label of the Secrets that it needs only until a request is answered
@@ -66,7 +67,8 @@ var controllers = map[string]Controller{
 	Addons:     {applies: true},
 
 	"certificaterequests.cert-manager.io": {
-		Name: "cert-manager", issues: "cert-manager.io/certificate-name", key: "tls.key", temporary: "cert-manager.io/next-private-key",
+		Name: "cert-manager", request: "cert-manager.io/CertificateRequest",
+		issues: "cert-manager.io/certificate-name", key: "tls.key", temporary: "cert-manager.io/next-private-key",
 	},
 }
 
@@ -77,6 +79,16 @@ func ControllerOf(resource string) Controller { return controllers[resource] }
 func IsTemporary(secret map[string]any) bool {
 	for _, c := range controllers {
 		if c.temporary != "" && model.Mark(secret, c.temporary) == "true" && model.IsOwned(secret) {
+			return true
+		}
+	}
+	return false
+}
+
+// IsRequest reports whether a controller fills Secrets from objects of a GROUP/KIND.
+func IsRequest(kind string) bool {
+	for _, c := range controllers {
+		if c.request == kind {
 			return true
 		}
 	}

@@ -1,5 +1,6 @@
 // Package gitops knows how Argo CD, Flux, Helm, Fleet, k3s and k0s track their objects, and how their syncs run and stop.
-// It is pure. A resource is named as RESOURCE.GROUP. The table in controllers.go has a row for each known controller, including cert-manager.
+// It is pure. A resource is named as RESOURCE.GROUP.
+// The table in controllers.go has a row for each known controller, including cert-manager.
 //
 // A Link is to these tools what an owner reference is to the garbage collector: an object whose Trackers
 // include one of another object's Identities can be pruned when that object is changed or deleted.

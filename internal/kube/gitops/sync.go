@@ -165,6 +165,18 @@ func SourceOf(fields map[string]any) Link {
 	return Link{}
 }
 
+// InputsOf returns the source of a sync, and the ConfigMaps and Secrets from which Flux takes its values.
+func InputsOf(fields map[string]any) (links []Link) {
+	if source := SourceOf(fields); source.Name != "" {
+		links = append(links, source)
+	}
+	namespace, spec := nested.String(fields, "metadata", "namespace"), fields["spec"]
+	for _, ref := range slices.Concat(nested.List(spec, "valuesFrom"), nested.List(spec, "postBuild", "substituteFrom")) {
+		links = append(links, Link{strings.ToLower(nested.String(ref, "kind")) + "s", namespace, nested.String(ref, "name")})
+	}
+	return links
+}
+
 // Fetched returns the commit that a source offers to its syncs, abbreviated as in Progress.
 func Fetched(source map[string]any) string {
 	return commitHash.ReplaceAllString(nested.String(source, "status", "artifact", "revision"), "$1")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/format/kubemeta"
@@ -244,11 +245,16 @@ func (o *observer) readReleases(ctx context.Context) error {
 
 // readNearby adds what may have been deleted with the selected objects, or installed and removed with a workload.
 func (o *observer) readNearby(ctx context.Context) error {
+	inputs, err := o.inputsOfSyncs(ctx)
+	if err != nil {
+		return err
+	}
 	nearby, searched := make(differences), make(map[string]bool)
 	for _, c := range o.changes {
+		link := gitops.Link{Resource: strings.TrimSuffix(c.Resource.Name+"."+c.Resource.Group, "."), Namespace: c.Namespace, Name: c.Name}
 		switch {
 		case c.Then.Version == nil, c.Routine, !c.Missing() && !c.Differs():
-		case c.IsSync(), c.Resource.Group == gitops.FluxSources, c.Missing() && c.Record() != helm.Release{}: // they prune in any namespace
+		case c.IsSync(), inputs[link], c.Missing() && c.Record() != helm.Release{}: // they prune in any namespace
 			searched[""] = true
 		case c.Missing(), writers.IsCustom(c.Resource), c.Namespace != "" && !c.Instructs():
 			searched[o.scope(c.ContentsIn())] = true
@@ -276,6 +282,21 @@ func (o *observer) readNearby(ctx context.Context) error {
 		return nil
 	}
 	return o.addWhere(ctx, func(e *query.Entry) bool { return slices.Contains(kinds, e.Resource.Kind) })
+}
+
+// inputsOfSyncs returns what the syncs read that have run since the revision, if a selected change can be among that.
+func (o *observer) inputsOfSyncs(ctx context.Context) (map[gitops.Link]bool, error) {
+	inputs := make(map[gitops.Link]bool)
+	if !o.selects(func(c *decide.Change) bool { return c.Instructs() && c.Differs() }) {
+		return inputs, nil
+	}
+	syncs, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return gitops.IsSync(e.Group()) }))
+	for _, d := range syncs {
+		for _, link := range gitops.InputsOf(o.stateOf(d.earlier).Fields) {
+			inputs[link] = true
+		}
+	}
+	return inputs, err
 }
 
 // addDeleted adds the deleted objects among some differences, and the changed syncs and owners through which a revert can reach them.

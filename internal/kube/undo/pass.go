@@ -151,12 +151,14 @@ func (r *pass) recreate(ctx context.Context) error {
 			r.add(outcome{Outcome: o, step: s})
 		case s.Action != decide.Recreate, r.done[s]:
 		case s.Replaceable():
-			r.add(outcome{Outcome: apply.Outcome{Title: o.Title, Result: apply.Noted, Text: "its controller has already created it again"}, step: s})
+			o.Result, o.Text = apply.Noted, "its controller has already created it again"
+			r.add(outcome{Outcome: o, step: s})
 		default:
 			r.add(outcome{Outcome: apply.Failure(o.Title, errCreated), step: s})
 		}
 	}
-	result, err := plan.Apply(ctx, r.client, apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await})
+	options := apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await}
+	result, err := plan.Apply(ctx, r.client, options)
 	r.trace(result.Traces...)
 	for _, o := range plan.Objects {
 		s := r.returning[o.Title]

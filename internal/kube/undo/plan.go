@@ -156,7 +156,8 @@ func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request)
 	for _, sync := range p.deleted.Suspended {
 		if s := p.returning[sync.Title]; s != nil && s.Action == decide.Recreate {
 			s.Notes = append(s.Notes, sync.Text)
-			p.Offer("Resume a sync once its repository is fixed. Before that, it may PRUNE what has returned", decide.Command{Kubectl: sync.Resume})
+			const why = "Resume a sync once its repository is fixed. Before that, it may PRUNE what has returned"
+			p.Offer(why, decide.Command{Kubectl: sync.Resume})
 		}
 	}
 	if slices.ContainsFunc(p.Steps, func(s *decide.Step) bool { return s.Action == decide.Recreate && !s.Routine }) {

@@ -198,7 +198,10 @@ func (r *pass) ifUnchanged(ctx context.Context, s *decide.Step, expected map[str
 
 // read returns the current object in the API version of a stored one, and its path.
 func (r *pass) read(ctx context.Context, stored map[string]any) (map[string]any, string, error) {
-	current, path, err := r.api.Read(ctx, decide.Manifest(stored))
+	if manifest := decide.Manifest(stored); manifest != nil { // a request has none
+		stored = manifest
+	}
+	current, path, err := r.api.Read(ctx, stored)
 	if err != nil {
 		return nil, "", err
 	}

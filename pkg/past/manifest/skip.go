@@ -33,11 +33,9 @@ func groupOf(apiVersion string) string {
 	return ""
 }
 
-// requests lists the kinds that are approved according to who created them. A copy also lacks
+// requests lists the built-in kinds that are approved according to who created them. A copy also lacks
 // the status that records a denial.
-var requests = []string{
-	"certificates.k8s.io/CertificateSigningRequest", "certificates.k8s.io/PodCertificateRequest", "cert-manager.io/CertificateRequest",
-}
+var requests = []string{"certificates.k8s.io/CertificateSigningRequest", "certificates.k8s.io/PodCertificateRequest"}
 
 // skipReason returns why an object is left out, or "".
 func (m *Maker) skipReason(o object.Object) string {
@@ -52,8 +50,8 @@ func (m *Maker) skipReason(o object.Object) string {
 	if _, seen := m.selecting[id]; seen && kind == "Endpoints" || kind == "EndpointSlice" && m.abandoned(o) {
 		label = nil // the controller's label outlives the service's selector
 	}
-	switch {
-	case slices.Contains(requests, groupOf(o.APIVersion())+"/"+o.Kind()):
+	switch groupKind := groupOf(o.APIVersion()) + "/" + o.Kind(); {
+	case slices.Contains(requests, groupKind), gitops.IsRequest(groupKind):
 		return Requested
 	case model.Builtin(kind).Momentary:
 		return Momentary

@@ -58,7 +58,7 @@ func (f *forest) pick(matches func(*member) bool) *member {
 }
 
 func (f *forest) grow() {
-	kinds := []string{"ns", "crd", kustomization, helmRelease, application, "record", "ship", "ship", "ingress", "secret", "secret", "pvc", "cm"}
+	kinds := []string{"ns", "crd", kustomization, helmRelease, application, "record", "ship", "ingress", "secret", "secret", "pvc", "cm"}
 	m := &member{kind: kinds[f.IntN(len(kinds))], name: fmt.Sprint("o", len(f.members)), namespace: "shop"}
 	fields := "spec: {a: 1}"
 	home := f.pick(func(other *member) bool { return other.kind == "ns" && f.IntN(2) == 0 })

@@ -40,6 +40,8 @@ func (s *Step) Phase() Phase {
 		return retaining
 	case s.Resource.Group == AdmissionGroup:
 		return admitting
+	case len(s.After) > 0:
+		return reverting
 	case s.Action == Delete && s.holdsData():
 		return destroying
 	case s.unblocks, s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:

@@ -55,7 +55,7 @@ func (h *history) object(ref string) *stored {
 		if !builtin {
 			r.Kind, r.Group, _ = strings.Cut(kind, ".")
 			r.Group = cmp.Or(r.Group, "test.io")
-			r.Prefix, r.Namespaced = r.Group+"/"+strings.Replace(r.Kind+"s", "ys", "ies", 1), true
+			r.Prefix, r.Namespaced = r.Group+"/"+strings.Replace(strings.ToLower(r.Kind)+"s", "ys", "ies", 1), true
 		}
 		if r.Namespaced {
 			namespace = cmp.Or(namespace, "shop")

@@ -129,18 +129,14 @@ func (d *decider) dropRequests() {
 	}
 }
 
+// dropRequest adds the only step on a request: others leave it, as the routine work of a controller.
 func (d *decider) dropRequest(request *item, secret *Step, controller string) {
 	if request.spared() {
 		secret.Notes = append(secret.Notes, "will not last: "+controller+" issues a new key as long as "+request.Title+" exists")
 		return
 	}
-	if request.step == nil || request.step.Action != Delete {
-		d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(s *Step) bool { return s == request.step })
-		d.plan.Left = slices.DeleteFunc(d.plan.Left, func(r Remark) bool { return r.Object == &request.Object })
-		d.add(Delete, request, nil)
-	}
-	request.step.Notes = append(request.step.Notes, "otherwise "+controller+" replaces the key in "+secret.Title+" again")
-	request.step.unblocks = true
+	d.add(Delete, request, nil, "otherwise "+controller+" replaces the key in "+secret.Title+" again")
+	request.step.Cause.By, request.step.unblocks = writers.Managers(request.Now.Fields), true
 }
 
 // mayBeGenerated judges a Secret without its history.
