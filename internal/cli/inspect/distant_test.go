@@ -18,6 +18,7 @@ func TestHistoryRoundTrips(t *testing.T) {
 	t.Parallel()
 	database, dir, cfg := pgtest.ForTest(t), testaid.ShortDir(t), embed.DefaultConfig()
 	cfg.Datastore, cfg.HistoryRetention = database.URL("postgres"), 30*time.Hour
+	cfg.DataDir = t.TempDir()
 	cfg.ListenClientURLs, cfg.Logger = []string{"unix://" + dir + "/k.sock"}, testaid.NoLog()
 	testaid.Must(t, clitest.ErrOf(aged.Generate(t.Context(), cfg, aged.Small)))
 	link, err := aged.NewLink(dir, filepath.Join(database.Dir(), ".s.PGSQL."+database.Port()), 0)
