@@ -28,6 +28,7 @@ type Trace struct {
 	Title, Path string
 	Fields      map[string]any // as the run has left it, or before it was Deleted
 	Deleted     bool
+	New         bool // it is newer than the state to return to, so its deletion is no relapse
 
 	// Lost names the fields in which the current object no longer has what the run has written. It may be nil.
 	Lost func(current map[string]any) string
@@ -93,7 +94,7 @@ func (t Trace) relapse(current map[string]any) string {
 	switch {
 	case t.Deleted && !gone && replaced:
 		return "created again by " + t.writer(current)
-	case t.Deleted:
+	case t.Deleted, t.New && gone:
 		return ""
 	case gone:
 		return "deleted again by " + t.writer(nil)

@@ -75,7 +75,8 @@ func (r *pass) revert(ctx context.Context, o *outcome) error {
 		model.SetEntries(current, entries)
 		stored, err := r.api.Write(ctx, http.MethodPut, path, current)
 		if err == nil {
-			r.trace(apply.Trace{Title: o.Title, Path: path, Fields: stored, Lost: r.lost(o.step, written)})
+			isNew := o.step.Then.Created > r.Revision
+			r.trace(apply.Trace{Title: o.Title, Path: path, Fields: stored, New: isNew, Lost: r.lost(o.step, written)})
 		}
 		return err
 	})
