@@ -48,8 +48,11 @@ func (c *Change) newNode() *cascade.Node {
 
 func (it *item) irreplaceable() bool { return it.kind().Irreplaceable && !it.Routine }
 
-// Replaceable reports whether a controller's replacement for a deleted object is as good as the step.
-func (s *Step) Replaceable() bool { return model.IsOwned(s.Then.Fields) && !s.irreplaceable() }
+// Replaceable reports whether a controller's or a sync's replacement for a deleted object is as good as the step.
+func (s *Step) Replaceable() bool {
+	remade := model.IsOwned(s.Then.Fields) || gitops.SyncOf(s.Then.Fields) != gitops.Sync{}
+	return remade && !s.Vital()
+}
 
 // lasts reports whether what an object owns can serve its successor. What belongs to a pod or a task cannot, except for data.
 func (d *decider) lasts(owner, owned *item) bool {
