@@ -21,7 +21,8 @@ CLUSTER_RELEASES = $(sort $(shell sed -n -E $(if $(filter gate,$(KEELSON_TIER)),
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controlplanes failovers galera gray helm image k0s kine managed minio node packages patroni servers simulation upstream
+JOBS := argocd browser controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni servers \
+	simulation upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -174,6 +175,19 @@ argocd: $(KEELSON_ARGOCD_BIN)
 
 $(KEELSON_CACHE)/argocd-%/bin:
 	$(call conda,$(KEELSON_CACHE)/argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
+
+FLUX_VERSION = $(shell awk '$$1 ~ /^github.com.fluxcd.kustomize-controller$$/ && $$2 { print $$2 }' tools/flux/go.mod)
+KEELSON_FLUX_BIN ?= $(KEELSON_CACHE)/flux-$(FLUX_VERSION)/bin
+
+flux: $(KEELSON_FLUX_BIN)
+	$(MAKE) -C .. build
+	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
+	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_FLUX_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) .
+
+# Without optimization, the controllers compile in about five minutes.
+$(KEELSON_CACHE)/flux-%/bin:
+	cd tools/flux && CGO_ENABLED=0 GOFLAGS=-trimpath go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o $@.tmp/ tool
+	mv $@.tmp $@
 
 failovers: $(KEELSON_HELM)
 	cd ../bench && KEELSON_HELM=$< $(GOTEST) -timeout 60m $(call marked,$@) ./kube

@@ -31,6 +31,7 @@ func TestUndoGuards(t *testing.T) {
 		"data": incident.keepsData, "autoscaler": incident.respectsAutoscaler, "immutable": incident.refusesImmutable,
 		"concurrent": incident.yieldsToOthers, "interrupted": incident.continues, "namespace": incident.restoresNamespace,
 		"secrets": incident.leavesOnlyCopies, "random": func(i incident) { i.randomEdits(5) },
+		"relapse": incident.looksAgain, "keys-first": incident.waitsForKeys, "faster": incident.toleratesControllers,
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -139,6 +140,68 @@ func (i incident) yieldsToOthers() {
 	}), "4 objects were not taken back", "argo -n concurrent: reverted")
 	i.run("k get cm --show-labels", "bad=label,rival=1", "rival=2", "second")
 	i.run("k get ships --show-labels", "rival=3", "~bad=")
+}
+
+// looksAgain lets a controller react to the last write of a run. Its change to another field is harmless.
+func (i incident) looksAgain() {
+	after := func(last, reaction string) string {
+		return i.intercept(func(r *http.Request, send func()) {
+			send()
+			if path.Base(r.URL.Path) != last {
+				return
+			}
+			if out, err := i.shell(i.t, i.script(reaction)); err != nil {
+				i.t.Errorf("%v: %s", err, out)
+			}
+		})
+	}
+	i.run("secret kubectl AAAA")
+	undo := i.undo()
+	i.run(spoil + "k set image deploy/web web=bad; k delete secret/login svc/web; k create cm extra")
+	out := i.fails(undo+after("extra", `edit warden cm/settings 'data: {mode: worse}'; edit warden secret/login 'data: {password: BBBB}'
+		k delete svc/web; k create cm extra --from-literal=a=b --field-manager=warden
+		k set env deploy/web PROXY=on --field-manager=injector`),
+		"the undo will not last: 4 objects", "~injector", "~BBBB",
+		"settings -n relapse: changed back by warden: data.mode", "login -n relapse: changed back by warden: data.password",
+		"extra -n relapse: created again by warden", "service/web -n relapse: deleted again by an unknown writer")
+	again := regexp.MustCompile(` --kubeconfig=\S+`).ReplaceAllString(lastLine(out), "")
+	i.run("k delete cm/extra secret/login; " + again)
+	i.run("is secret/login data.password AAAA; k get svc/web")
+
+	i.run("k create secret generic token --from-literal=a=b; k delete secret/token")
+	i.fails("keelson undelete secret/token -n $NS --apply"+after("secrets", "edit warden secret/token 'data: {a: BBBB}'"),
+		"the undelete will not last", "changed back by warden: data.a")
+}
+
+// toleratesControllers lets a controller create an object just before undo does. That is no failure, unless it is a Secret.
+func (i incident) toleratesControllers() {
+	i.run(`put bosun "{apiVersion: v1, kind: ConfigMap, metadata: {name: log, $(owner ship/argo 'controller: true')}}"`)
+	undo := i.undo()
+	i.run("k delete ship/argo --cascade=foreground")
+	i.run(undo+i.intercept(func(r *http.Request, send func()) {
+		if path.Base(r.URL.Path) == "configmaps" {
+			if out, err := i.shell(i.t, i.script("k create cm log --field-manager=bosun")); err != nil {
+				i.t.Errorf("%v: %s", err, out)
+			}
+		}
+		send()
+	}), "configmap/log -n faster: its controller has already created it again")
+}
+
+// waitsForKeys reverts no object whose Secret has not returned, and follows undelete's advice for a Secret that was replaced.
+func (i incident) waitsForKeys() {
+	i.run(`secret bosun AAAA "$(owner ship/argo 'controller: true')"`)
+	undo := i.undo() + " ship/argo"
+	i.run("edit kubectl ship/argo 'spec: {masts: 9}'; k delete secret/login")
+	i.fails(undo+i.intercept(func(r *http.Request, send func()) {
+		r.URL.Path = strings.Replace(r.URL.Path, "/secrets", "/refused", 1)
+		send()
+	}), "could replace the missing secret/login")
+	i.run("is ship/argo spec.masts 9; " + undo + "; is secret/login data.password AAAA")
+
+	i.run("k delete ship/argo --cascade=foreground; secret bosun BBBB")
+	out := i.run("keelson undelete ship/argo -n $NS --apply", "secret/login -n keys-first cannot return")
+	i.run(regexp.MustCompile(`keelson undo secret/.*`).FindString(out) + " --yes; is secret/login data.password AAAA")
 }
 
 // continues loses each write twice: before the API server gets it, and after.

@@ -142,7 +142,7 @@ func (i incident) nodeLabels() {
 	i.run(`is node/old metadata.labels '{"os":"linux","pool":"web","rack":"1"}'; is node/new metadata.labels '{"os":"linux"}'
 		is node/old spec.unschedulable ''; is node/old metadata.annotations.tunnel up`)
 	i.run(undo+" nodes", "~Nothing to undo")
-	i.run(undo + " nodes --include=doubtful; is node/old metadata.annotations.tunnel ''; k delete node/old node/new")
+	i.run(undo + " node/old --include=doubtful; is node/old metadata.annotations.tunnel ''; k delete node/old node/new")
 }
 
 func (i incident) operatorsSecret() {

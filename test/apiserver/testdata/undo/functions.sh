@@ -26,8 +26,9 @@ version() {
 
 # define KIND [VERSIONS [FIELDS]] defines a resource in the group $NS.test.
 define() {
-	put kubectl "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ${1,,}s.${GROUP:-$NS.test}}, spec: {
-		group: ${GROUP:-$NS.test}, scope: Namespaced, names: {kind: $1, plural: ${1,,}s}, versions: [${2:-$(version v1 true)}], $3}}"
+	local plural=${PLURAL:-${1,,}s}
+	put kubectl "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: $plural.${GROUP:-$NS.test}}, spec: {
+		group: ${GROUP:-$NS.test}, scope: Namespaced, names: {kind: $1, plural: $plural}, versions: [${2:-$(version v1 true)}], $3}}"
 }
 
 # volume NAME [POLICY] creates a free volume for the claims of this namespace.
@@ -134,3 +135,5 @@ sites() {
 
 # synced MODE succeeds when a sync of that commit has finished.
 synced() { is cm/settings data.mode "$1" && NS=argocd is "application/$NS" operation ''; }
+
+. "$DATA/flux.sh"
