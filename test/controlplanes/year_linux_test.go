@@ -181,7 +181,8 @@ func (y *year) replaceDead() {
 func (y *year) renewRunning() {
 	first, old := y.nodes[0], y.nodes[1]
 	y.enlist(y.buy(), 1, y.add, first)
-	first.run("kubectl delete node " + old.name)
+	// The new kube-apiserver refuses requests until it has loaded the roles.
+	first.until("kubectl delete --ignore-not-found node " + old.name)
 	old.kill()
 	first.until(status + " | grep 'was removed, because its Node cp2'")
 }

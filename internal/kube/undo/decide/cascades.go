@@ -97,7 +97,7 @@ func (d *decider) chooseDeleted() map[*item]bool {
 	}
 	for before := -1; before < len(c.chosen); { // an object may have to wait for its owner
 		before = len(c.chosen)
-		for i := 0; i < len(c.roots); i++ {
+		for i := 0; i < len(c.roots); i++ { //nolint:intrange // follow adds roots
 			c.follow(c.roots[i])
 		}
 	}
