@@ -140,13 +140,14 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 // ask returns errSuperseded if the writer answers.
 func (s *Shipper) ask(ctx context.Context, b *Backup, holder header) error {
 	last, _ := b.named(ctx, fmt.Sprintf(writerName, b.writer))
-	// Otherwise the question of a server is open. That of AskWriter names no data, which wasRestored needs.
-	if holder.Name == "" || holder.Name == fmt.Sprintf(writerName, b.writer) || last.Asks && last.Data == "" {
+	patience := holder.answersWithin(s.Patience)
+	// wasRestored needs a question that names this data. That of AskWriter names none, and a dead server's names other data.
+	abandoned := last.Data == "" || last.Data != s.name && s.Now().Sub(time.Unix(last.Time, 0)) > patience
+	if holder.Name == "" || holder.Name == fmt.Sprintf(writerName, b.writer) || last.Asks && abandoned { // otherwise a question is open
 		if _, err := s.addClaim(ctx, b, true); err != nil {
 			return err
 		}
 	}
-	patience := holder.answersWithin(s.Patience)
 	s.Log.WithField("server", holder.Server).
 		Infof("taking over the continuous backup in %v, unless its previous server is still running", patience)
 	const checks = 30
