@@ -1,7 +1,8 @@
 // Package cascade answers "what went with it?" for log, undo and undelete. It is pure.
 //
 // An object goes with its owner, with the sync or Helm release that tracks it, with its namespace and with its
-// definition. Whatever goes with that object belongs to the same cascade, however long the chain.
+// definition. A Secret also goes with the object for which it was generated. Whatever goes with such an object belongs to the
+// same cascade, however long the chain.
 //
 // The callers differ only in how they read the history, and in which members of a cascade they show or restore.
 package cascade
@@ -27,6 +28,7 @@ type Ties struct {
 	Trackers   []string // syncs and Helm releases
 	Containers []string // its namespace and its definition
 	Inputs     []string // the source and the settings that a sync reads; no deletion follows this tie
+	Outputs    []string // the Secret that its controller generates, as secrets/NAMESPACE/NAME
 }
 
 // TiesOf returns the ties of all given versions of an object. Without a readable one, it returns those that follow from its key.
@@ -46,6 +48,9 @@ func TiesOf(r object.Resource, namespace, name string, versions ...map[string]an
 	}
 	for _, fields := range versions {
 		t.add(r, fields)
+		if secret := gitops.OutputOf(resource, fields); secret != "" {
+			t.Outputs = appendNew(t.Outputs, gitops.Link{Resource: "secrets", Namespace: namespace, Name: secret}.String())
+		}
 		if r.Kind == "Endpoints" && fields != nil && len(model.Owners(fields)) == 0 { // the API server deletes them with their Service
 			t.Owners = appendNew(t.Owners, gitops.Link{Resource: "services", Namespace: namespace, Name: name}.String())
 		}
@@ -85,8 +90,8 @@ func appendNew(ids []string, id string) []string {
 // Pending is the revision of what has not happened yet, but is due.
 const Pending = math.MaxInt64 - 1
 
-// pruning is how long after a sync is gone the deletion of its objects may still begin.
-const pruning = 30 * time.Minute
+// window is how far apart two deletions may be if only a name ties them, as it does a sync and its objects.
+const window = 30 * time.Minute
 
 // Node is one object, from its creation to its deletion.
 type Node struct {
@@ -105,21 +110,35 @@ func (n *Node) Outlived(other *Node) bool { return n.Ended >= other.Began }
 // named reports whether a tie by name still meant this object when the deletion of another began.
 func (n *Node) named(by *Node) bool { return n.Replaced == 0 || by.Began < n.Replaced }
 
-// pruned reports whether a tracked object was deleted because of this one. A sync may also leave its objects behind.
-func (n *Node) pruned(tracked *Node) bool {
-	late := !n.EndedAt.IsZero() && tracked.BeganAt.Sub(n.EndedAt) > pruning
-	return tracked.Outlived(n) && tracked.Began != Pending && n.named(tracked) && !late
+// longBefore reports whether the object had been gone for longer than the window when the deletion of another began.
+func (n *Node) longBefore(other *Node) bool {
+	return !n.EndedAt.IsZero() && other.BeganAt.Sub(n.EndedAt) > window
+}
+
+// leftBehind reports whether an object that is tied to this one by name has stayed after its deletion.
+func (n *Node) leftBehind(tied *Node) bool {
+	return tied.Began == 0 || tied.Began == Pending || !n.named(tied) || n.longBefore(tied)
+}
+
+// pruned reports whether a tracked object was deleted because of this one.
+func (n *Node) pruned(tracked *Node) bool { return tracked.Outlived(n) && !n.leftBehind(tracked) }
+
+// Lost reports whether a Secret is the last output of this object, and was deleted along with it. People delete the two in either order.
+func (n *Node) Lost(secret *Node) bool {
+	output := slices.ContainsFunc(n.Outputs, func(id string) bool { return slices.Contains(secret.IDs, id) })
+	return output && !n.leftBehind(secret) && secret.named(n) && !secret.longBefore(n)
 }
 
 // Account has the objects among which cascades are looked for. Its zero value is empty.
 type Account struct {
-	byID                      map[string][]*Node
+	byID, byOutput            map[string][]*Node
 	owned, tracked, contained map[string][]*Node // the deleted ones, by the ID that they refer to
 }
 
 // Add adds an object, whose ties must not change afterwards.
 func (a *Account) Add(n *Node) {
 	index(&a.byID, n.IDs, n)
+	index(&a.byOutput, n.Outputs, n)
 	if n.Began != 0 {
 		index(&a.owned, n.Owners, n)
 		index(&a.tracked, n.Trackers, n)
@@ -142,10 +161,10 @@ func (a *Account) Named(id string) []*Node { return a.byID[id] }
 // Walk visits the objects that went with root, each after the parent that ties it to the cascade. If visit
 // returns false, the walk does not continue below that object, and may visit it again with another parent.
 func (a *Account) Walk(root *Node, visit func(n, parent *Node) bool) {
-	a.WalkAll(root, func(n, parent *Node) bool { return n.Outlived(root) && visit(n, parent) })
+	a.WalkAll(root, func(n, parent *Node) bool { return (n.Outlived(root) || parent.Lost(n)) && visit(n, parent) })
 }
 
-// WalkAll is Walk with the dependents and contents that were gone before the deletion of root began.
+// WalkAll is Walk with the dependents, outputs and contents that were gone before the deletion of root began.
 func (a *Account) WalkAll(root *Node, visit func(n, parent *Node) bool) {
 	seen := map[*Node]bool{root: true} // references can form a cycle
 	for queue := []*Node{root}; len(queue) > 0; queue = queue[1:] {
@@ -172,19 +191,31 @@ func (a *Account) below(parent *Node) (all []*Node) {
 			}
 		}
 	}
+	for _, id := range parent.Outputs {
+		for _, n := range a.byID[id] {
+			if !parent.leftBehind(n) {
+				all = append(all, n)
+			}
+		}
+	}
 	return all
 }
 
-// Above returns the objects that can make a controller create this one again, deleted or not: its owners and
-// trackers, their inputs, and so on upwards. It leaves out those that through rejects, and what is above them.
+// Above returns the objects that can make a controller create this one again, deleted or not: its owners and trackers, those whose
+// output it is, their inputs, and so on upwards. It leaves out those that through rejects, and what is above them.
 func (a *Account) Above(n *Node, through func(*Node) bool) []*Node {
 	all := []*Node{n}
 	for i := 0; i < len(all); i++ {
+		var parents []*Node
 		for _, id := range slices.Concat(all[i].Owners, all[i].Trackers, all[i].Inputs) {
-			for _, parent := range a.byID[id] {
-				if !slices.Contains(all, parent) && through(parent) {
-					all = append(all, parent)
-				}
+			parents = append(parents, a.byID[id]...)
+		}
+		for _, id := range all[i].IDs {
+			parents = append(parents, a.byOutput[id]...)
+		}
+		for _, parent := range parents {
+			if !slices.Contains(all, parent) && through(parent) {
+				all = append(all, parent)
 			}
 		}
 	}

@@ -34,6 +34,9 @@ type Controller struct {
 	progress   func(fields map[string]any) Progress
 	lists      func(status, applied map[string]any) bool
 
+	// For an object whose controller generates a Secret, even without owning it:
+	output string // the field of its spec that names the Secret
+
 	// For the requests from which a controller fills Secrets:
 	request   string // their GROUP/KIND
 	issues    string // the annotation, on both, that says for which object
@@ -66,6 +69,7 @@ var controllers = map[string]Controller{
 	HelmCharts: {applies: true, release: k3sRelease},
 	Addons:     {applies: true},
 
+	"certificates.cert-manager.io": {output: "secretName"},
 	"certificaterequests.cert-manager.io": {
 		Name: "cert-manager", request: "cert-manager.io/CertificateRequest",
 		issues: "cert-manager.io/certificate-name", key: "tls.key", temporary: "cert-manager.io/next-private-key",
@@ -74,6 +78,14 @@ var controllers = map[string]Controller{
 
 // ControllerOf returns the row of a resource.
 func ControllerOf(resource string) Controller { return controllers[resource] }
+
+// OutputOf returns the name of the Secret that an object's controller generates for it, or "".
+func OutputOf(resource string, fields map[string]any) string {
+	if field := controllers[resource].output; field != "" {
+		return nested.String(fields, "spec", field)
+	}
+	return ""
+}
 
 // IsTemporary reports whether a Secret's controller deletes it by itself, once it has stored the values elsewhere.
 func IsTemporary(secret map[string]any) bool {

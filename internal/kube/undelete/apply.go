@@ -77,12 +77,15 @@ func (p *planner) noteLost(c *candidate, e *query.Entry, made object.Object) {
 	case c.doomed && c.deleting, c.successor == terminating:
 		why = "it is still being deleted"
 	case c.exists() && supplants(p.lastWritten(c.key), e.Object):
-		why = fmt.Sprintf("another one has taken its place; to get its data back, run keelson undo %s --revision=%d --include=controlled",
-			e.FullTitle(), c.readableAt)
+		why = "another one has taken its place; to get its data back, run " + undoCommand(c, e)
 	}
 	if why != "" {
 		p.plan.Lost = append(p.plan.Lost, e.FullTitle()+" cannot return, because "+why)
 	}
+}
+
+func undoCommand(c *candidate, e *query.Entry) string {
+	return fmt.Sprintf("keelson undo %s --revision=%d --include=controlled", e.FullTitle(), c.readableAt)
 }
 
 // supplants reports whether the successor of a Secret or claim lacks its values or its volume.

@@ -110,8 +110,11 @@ func (p *planner) add(c *candidate) *candidate {
 func (p *planner) addState(ctx context.Context, what query.Targets, revision int64) (found []*candidate, err error) {
 	s := what.Selection()
 	s.Thinned = true // such an object counts as unreadable
+	newest, compacted := p.Revisions()
 	err = p.Live(ctx, s, revision, func(v *past.Version) error {
-		c := p.add(p.newCandidate(string(v.Key), p.versionOf(v)))
+		state := p.versionOf(v)
+		state.readableAt = readableAt(v.Revision, v.Unseen, cmp.Or(revision, newest), compacted)
+		c := p.add(p.newCandidate(string(v.Key), state))
 		c.latest = c.latest || revision == 0 && c.revision == v.Revision
 		c.earlier, found = false, append(found, c)
 		return nil

@@ -82,7 +82,8 @@ func (p *planner) nodeOf(c *candidate) *cascade.Node {
 // empty volumes, new passwords or another version, or not at all. A namespace already comes with what the objects in it own.
 func (p *planner) selectDependents(ctx context.Context) (found []*candidate, err error) {
 	isRoot := func(c *candidate) bool {
-		return c.uid != "" && c.selected && !c.earlier && (!p.comesWithNamespace(c) || p.tracks(c))
+		wanted := c.uid != "" && c.selected && (!c.earlier || p.includes(deletedEarlier))
+		return wanted && (!p.comesWithNamespace(c) || p.tracks(c) || len(c.ties.Outputs) > 0)
 	}
 	if err := p.loadCandidates(ctx, func(c *candidate) bool { return isRoot(c) && !c.latest }); err != nil {
 		return nil, err
@@ -205,21 +206,40 @@ func (p *planner) possibleDependents(ctx context.Context, roots []*candidate, si
 		return nil, err
 	}
 	keys, err := p.loadDeleted(ctx, s)
+	others = p.appendDeleted(others, keys)
+	if err != nil {
+		return others, err
+	}
+	var outputs []string // they may have been deleted first
+	for _, c := range slices.Concat(roots, others) {
+		for _, id := range c.ties.Outputs {
+			_, found := slices.BinarySearch(keys, p.Prefix+id)
+			outputs = append(outputs, when(!found && p.byKey[p.Prefix+id] == nil, p.Prefix+id)...)
+		}
+	}
+	slices.Sort(outputs)
+	err = p.loadKeys(ctx, past.PickOutline, s.Ranges, outputs...)
+	return p.appendDeleted(others, slices.Compact(outputs)), err
+}
+
+// appendDeleted appends the object that each indexed key has lost last.
+func (p *planner) appendDeleted(others []*candidate, keys []string) []*candidate {
 	for _, key := range keys {
 		if c, _ := p.lastDeleted(key, math.MaxInt64); c != nil && (p.InUse || !c.exists()) {
 			others = append(others, c)
 		}
 	}
-	return others, err
+	return others
 }
 
 // mayFollow reports whether an existing object can be part of a cascade. Endpoints go at once with their Service, or never.
 func (c *candidate) mayFollow() bool {
-	if !c.doomed { // a backup ends with it
-		return c.err != nil || len(c.ties.Owners)+len(c.ties.Trackers) > 0
+	byName := len(c.ties.Trackers) > 0 || c.resource.Kind == "Secret" // it may be an output
+	if !c.doomed {                                                    // a backup ends with it
+		return c.err != nil || len(c.ties.Owners) > 0 || byName
 	}
 	collected := len(c.owners) > 0 || len(c.ties.Owners) > 0 && c.resource.Kind != "Endpoints"
-	return collected || c.deleting && len(c.ties.Trackers) > 0
+	return collected || c.deleting && byName
 }
 
 // findStrippedOwners finds the references that objects lost after the deletion of that owner began.
@@ -266,7 +286,8 @@ func (p *planner) selectUnreadable(others, roots []*candidate) {
 	var advice string
 	for _, c := range others {
 		follows := func(s scope) bool { return c.err != nil && first[s] != 0 && c.node.Ended >= first[s] }
-		custom := follows(scope{"", true}) || follows(scope{c.namespace, true})
+		output := c.err != nil && slices.ContainsFunc(roots, func(root *candidate) bool { return root.node.Lost(c.node) })
+		custom := output || follows(scope{"", true}) || follows(scope{c.namespace, true})
 		if custom || follows(scope{c.namespace, false}) || anywhere && follows(scope{"", false}) {
 			names, advice = append(names, p.parse(c.key).FullTitle()), cmp.Or(advice, query.DecryptAdvice(c.err))
 		}

@@ -44,7 +44,7 @@ func (p *planner) prepare(ctx context.Context, c *candidate) (e *query.Entry, ma
 		if made, left = p.manifestOf(c, e); left != "" {
 			p.refuse(c, e)
 		}
-		if p.leaveOut(c, e, left, earlier) {
+		if p.leaveOut(c, e, left, earlier) || p.leaveToUndo(ctx, c, e) {
 			p.plan.Warnings = warnings // the new ones are about a manifest that is not used
 			return e, object.Object{}
 		}
@@ -171,7 +171,8 @@ func (p *planner) warnOfVersion(c *candidate, e *query.Entry) {
 
 // noteUnselected reports an object that the label selector leaves out, if it selects its owner or objects in it.
 func (p *planner) noteUnselected(c *candidate, e *query.Entry) {
-	if slices.ContainsFunc(slices.Concat(c.owners, c.ties.Owners, c.ties.Trackers), func(id string) bool { return p.owners[id] != nil }) {
+	ids := slices.Concat(c.owners, c.ties.Owners, c.ties.Trackers, []string{c.uid}) // an output has no tie of its own
+	if slices.ContainsFunc(ids, func(id string) bool { return p.owners[id] != nil }) {
 		p.skip(otherLabels, e)
 	}
 	inside := func(other *candidate) bool { return other.namespace == c.name && other.selected }

@@ -24,6 +24,7 @@ const (
 	claimedLater   = "may hold the data of a later claim"
 	jobsOwnPods    = "would run in addition to the pods of their Job; to restore one, undelete it without the Job"
 	resemblesList  = "kubectl would take them for lists because of their field items, and create those items instead; use --apply"
+	reissued       = "their controller is issuing a new key"
 	existsAgain    = "exist again"
 	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
