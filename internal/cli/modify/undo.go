@@ -357,9 +357,15 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	if err == nil && failed == 0 { // otherwise the command must also cover the runs that continue this one
 		u.revert += u.untilNow(ctx)
 	}
-	relapsed := 0
+	var relapsed []string
 	if err == nil {
-		relapsed = u.recheck(ctx, u.cmd, api, plan.Traces)
+		apply.Recheck(ctx, api, plan.Traces, func(o apply.Outcome) {
+			if errors.Is(o.Err, apply.ErrChangedBack) {
+				relapsed = append(relapsed, o.Title)
+			}
+			o.Text = escape(o.Text)
+			u.outcomePrinter(u.cmd)(o)
+		})
 	}
 	u.report.Revert = u.revert
 	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
@@ -374,8 +380,8 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	case len(plan.Enforcers) > 0:
 		return fmt.Errorf("the undo will not last: %s will apply the repository again; revert the commit, or take the next steps above",
 			escape(strings.Join(plan.Enforcers, ", ")))
-	case relapsed > 0:
-		return relapseError("undo", relapsed, "run:\n  "+u.commands.again)
+	case len(relapsed) > 0:
+		return relapseError("undo", len(relapsed), "run:\n  "+strings.Join(u.commands.format(plan.Insist(relapsed)), "\n  "))
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package modify
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +23,8 @@ type undoCommands struct {
 }
 
 const untilFlag = "until-revision"
+
+var revisionFlag = regexp.MustCompile(` --revision=\d+`)
 
 // newUndoCommands bounds the commands at the plan's last revision, so that they leave the rescue work that follows it.
 func newUndoCommands(plan *undo.Plan, again, flags string) undoCommands {
@@ -68,7 +71,11 @@ func (c undoCommands) format(commands []decide.Command) (lines []string) {
 		if command.Include != "" {
 			line += " --include=" + string(command.Include)
 		}
-		line += c.cluster + c.flags + c.yes
+		flags := c.flags
+		if command.Revision != 0 {
+			flags = revisionFlag.ReplaceAllString(flags, fmt.Sprint(" --revision=", command.Revision))
+		}
+		line += c.cluster + flags + c.yes
 		if !command.Unbounded {
 			line += c.until
 		}

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/helm"
@@ -142,12 +143,21 @@ func Exempt(fields map[string]any) bool {
 // Inputs returns the part of a sync or source that says what to apply, rather than when and how.
 func Inputs(fields map[string]any) map[string]any {
 	spec := nested.Clone(nested.Map(fields, "spec"))
-	policies := []string{"syncPolicy", "revisionHistoryLimit", "info", "suspend", "interval", "timeout", "prune", "driftDetection"}
+	policies := []string{
+		"syncPolicy", "revisionHistoryLimit", "info", "suspend", "interval", "timeout", "prune", "driftDetection",
+		"retryInterval", "wait", "healthChecks", "healthCheckExprs", "dependsOn", "maxHistory",
+	}
 	for _, name := range policies {
 		delete(spec, name)
 		delete(nested.Map(spec, "template", "spec"), name)
 	}
 	return spec
+}
+
+// Interval returns the pause between two runs of a sync or source; 0 if it names none.
+func Interval(fields map[string]any) time.Duration {
+	interval, _ := time.ParseDuration(nested.String(fields, "spec", "interval"))
+	return interval
 }
 
 // FluxSources is the API group of Flux's repositories.

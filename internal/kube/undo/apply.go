@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
@@ -60,6 +61,30 @@ func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report
 	rest := &pass{Plan: p, client: c, done: done, waiter: w, report: count}
 	err := rest.run(ctx)
 	return len(failed), err
+}
+
+// Insist returns the commands that take some traced objects back again, after controllers have changed them back.
+func (p *Plan) Insist(titles []string) (commands []decide.Command) {
+	for _, t := range p.Traces {
+		at := slices.IndexFunc(p.Steps, func(s *decide.Step) bool { return s.Title == t.Title })
+		if at < 0 || !slices.Contains(titles, t.Title) {
+			continue
+		}
+		s := p.Steps[at]
+		c := decide.Command{Namespace: s.Namespace, Include: decide.Controlled, Unbounded: true}
+		if !t.Deleted && (p.selective || t.New) { // the plan's revision would take back more than the step did
+			c.Revision, _ = strconv.ParseInt(decide.VersionOf(t.Fields), 10, 64)
+		}
+		alike := func(other decide.Command) bool { return other.Namespace == c.Namespace && other.Revision == c.Revision }
+		i := slices.IndexFunc(commands, alike)
+		if i < 0 {
+			i, commands = len(commands), append(commands, c)
+		}
+		if !slices.Contains(commands[i].Objects, s.Ref) {
+			commands[i].Objects = append(commands[i].Objects, s.Ref)
+		}
+	}
+	return commands
 }
 
 // How long a gate may keep refusing after its steps.

@@ -56,7 +56,8 @@ func (o *observer) readLive(ctx context.Context) error {
 
 // readWaiting reads the objects that wait on finalizers, and who may remove those.
 func (o *observer) readWaiting(ctx context.Context) error {
-	if !o.selects(func(c *decide.Change) bool { return c.MayStartProgram() || c.Now.Terminating() }) {
+	vanishing := slices.ContainsFunc(o.cluster.Changes, (*decide.Change).Vanishing) // a step may have to wait for it
+	if !vanishing && !o.selects(func(c *decide.Change) bool { return c.MayStartProgram() || c.Now.Terminating() }) {
 		return nil
 	}
 	candidates := o.where(func(e *query.Entry) bool {
@@ -90,6 +91,8 @@ func (o *observer) readGraph(ctx context.Context) error {
 	namespaces := make(map[string]bool)
 	for _, c := range o.changes {
 		switch {
+		case !c.Selected && c.Vanishing():
+			namespaces[c.ContentsIn()] = true
 		case c.Routine, !c.Selected, len(c.Edits) == 0 && !c.Differs():
 		case c.Missing() && model.Owners(c.Then.Fields) != nil:
 			namespaces[""] = true // the owner may be cluster-scoped

@@ -68,6 +68,7 @@ func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLin
 	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted) // it may be the first readable copy
 	if n := len(c.Edits); n > 0 && o.continues(c.Edits[n-1], e) && !rewrite {
 		c.Edits[n-1].After = e.After
+		c.Edits[n-1].Further = append(c.Edits[n-1].Further, decide.Write{Revision: e.Revision, Time: e.Time})
 		return
 	}
 	if v.Before != nil {

@@ -74,6 +74,7 @@ type Plan struct {
 	// Unretainable has the volumes that Check could not retain, with the reasons. A plan that knows them leaves the steps that need them.
 	Unretainable map[string]string
 
+	selective  bool                    // it leaves some of people's changes to the objects of its steps
 	masker     *query.Store            // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
 	returning  map[string]*decide.Step // the objects of deleted, by title
@@ -100,6 +101,7 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 		served: make(map[*decide.Step]map[string]any), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
 	}
 	p.Newest, _ = store.Revisions()
+	p.selective = o.operation != nil || len(r.By) > 0 || r.Until != 0
 	p.Until = cmp.Or(r.Until, p.Newest)
 	request := &decide.Request{
 		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil,

@@ -25,7 +25,8 @@ type Command struct {
 	Objects   []string // empty: the whole namespace
 	Namespace string
 	Include   Reason
-	Unbounded bool // it takes back an earlier command of the same advice, and so cannot leave all later changes
+	Unbounded bool  // it takes back a later change, such as an earlier command of the same advice
+	Revision  int64 // if it is not the plan's
 }
 
 // Advise adds advice, unless it has no command. It merges advice that has the same purpose.
@@ -110,7 +111,8 @@ func (d *decider) advise() {
 	}
 	for _, it := range d.items {
 		if it.left == Controlled && it.Is("Secret") && it.Replaced() {
-			d.plan.Advise(Advice{Why: "If you need the values that a controller has replaced with new ones", Commands: []Command{it.undo(Controlled)}})
+			const why = "If you need the values that a controller has replaced with new ones"
+			d.plan.Advise(Advice{Why: why, Commands: []Command{d.undoSecret(&it.Object, Controlled)}})
 		}
 	}
 }

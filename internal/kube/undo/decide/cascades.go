@@ -48,6 +48,14 @@ func (c *Change) newNode() *cascade.Node {
 
 func (it *item) irreplaceable() bool { return it.kind().Irreplaceable && !it.Routine }
 
+// Vanishing reports whether an earlier object that cannot be made again is still being deleted.
+func (c *Change) Vanishing() bool {
+	return c.kind().Irreplaceable && !c.Routine && c.Then.exists() && c.Now.Terminating()
+}
+
+// awaited reports whether the object could return once its deletion has finished.
+func (it *item) awaited() bool { return it.Vanishing() && !it.spared() }
+
 // Replaceable reports whether a controller's or a sync's replacement for a deleted object is as good as the step.
 func (s *Step) Replaceable() bool {
 	remade := model.IsOwned(s.Then.Fields) || gitops.SyncOf(s.Then.Fields) != gitops.Sync{}
@@ -90,7 +98,7 @@ func (d *decider) chooseDeleted() map[*item]bool {
 			continue
 		}
 		for _, above := range d.above(it) {
-			if above.remakes(it) {
+			if d.remakes(above, it) {
 				c.rescue(it, above)
 			}
 		}
@@ -127,21 +135,13 @@ func (c *choice) choose(it *item) {
 
 // rescue chooses an irreplaceable object, which a step on another would have a controller replace.
 func (c *choice) rescue(it, above *item) {
+	if len(it.remadeBy) == 0 && it.Is("Namespace") && it.awaited() { // its keys go with it
+		c.roots = append(c.roots, it)
+	}
 	if !slices.Contains(it.remadeBy, above) {
 		it.remadeBy = append(it.remadeBy, above)
 	}
 	c.choose(it)
-}
-
-// remakes reports whether an object is reverted to before an edit that may have made a controller delete another.
-func (it *item) remakes(deleted *item) bool {
-	if it.step == nil || it.step.Action != Revert || len(it.Edits) == 0 || it.Edits[0].Revision > deleted.node.Ended {
-		return false
-	}
-	if it.IsSync() || it.Resource.Group == gitops.FluxSources {
-		return it.Replaced() || !Same(gitops.Inputs(it.Now.Fields), gitops.Inputs(it.step.Target))
-	}
-	return !Same(it.Now.Fields, it.step.Target)
 }
 
 // follow chooses what went with a returning object. It also takes what people had deleted earlier, since the moment to go back to.

@@ -219,6 +219,9 @@ func commandsOf(label string, advice []decide.Advice) (lines []string) {
 			} else {
 				lines = append(lines, fmt.Sprintf("%s: undo %v n=%s include=%s", label, c.Objects, c.Namespace, c.Include))
 			}
+			if c.Unbounded {
+				lines[len(lines)-1] += " unbounded"
+			}
 		}
 	}
 	return lines

@@ -116,6 +116,14 @@ type Edit struct {
 	Text          string // what its first write has changed, masked
 	Before, After State  // they may not have been read
 	Gap           bool   // it stands for writes that are missing from the history
+
+	Further []Write // after the first, which Revision and Time describe
+}
+
+// Write dates one write of an Edit.
+type Write struct {
+	Revision int64
+	Time     time.Time
 }
 
 // Newest returns the newest known fields.

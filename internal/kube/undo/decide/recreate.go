@@ -36,7 +36,10 @@ func (d *decider) planRecreation() {
 // leaveLost names a Secret or claim that a step needs, but that cannot return.
 func (d *decider) leaveLost(it *item) {
 	went := "it went with " + it.remadeBy[0].Title
+	early := func(above *item) bool { return above.Vanishing() || above.step != nil && above.step.Action == Revert }
 	switch {
+	case it.awaited() && (it.Is("Namespace") || slices.ContainsFunc(it.remadeBy, early)): // a repeated undo would no longer find it
+		d.decideTerminating(it)
 	case it.Now.Terminating():
 		d.leave(Outside, it, went+", and is still being deleted")
 	case it.Now.exists() && !it.Differs():

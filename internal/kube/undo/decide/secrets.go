@@ -107,7 +107,17 @@ func (d *decider) offerSecrets() {
 }
 
 func (d *decider) offerSecret(secret *Object, include Reason) {
-	d.plan.Offer("Take back a Secret. Its current values may be the only copy", secret.undo(include))
+	d.plan.Offer("Take back a Secret. Its current values may be the only copy", d.undoSecret(secret, include))
+}
+
+// undoSecret returns the command that takes back a Secret, also if its writer has changed it after Request.Until.
+func (d *decider) undoSecret(secret *Object, include Reason) Command {
+	c := secret.undo(include)
+	c.Unbounded = slices.ContainsFunc(d.items, func(it *item) bool {
+		stays := func(e Edit) bool { return e.IsLater(d.Until) && it.reasonToLeave(e.Event, e.By) == include }
+		return it.Key == secret.Key && slices.ContainsFunc(it.Edits, stays)
+	})
+	return c
 }
 
 // dropRequests deletes the requests for newer keys than those that return. Their controller would issue yet another key at once.

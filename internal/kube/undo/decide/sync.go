@@ -118,7 +118,7 @@ func (d *decider) goesBackToo(link gitops.Link, chain []*Live) bool {
 	return slices.ContainsFunc(d.plan.Steps, func(s *Step) bool {
 		switch {
 		case !s.custom():
-			return false
+			return len(chain) > 0 && s.repairsValuesOf(chain[0])
 		case len(chain) == 0:
 			return slices.Contains(gitops.Identities(s.resourceName(), s.Then.Fields), link)
 		}
@@ -127,4 +127,14 @@ func (d *decider) goesBackToo(link gitops.Link, chain []*Live) bool {
 		drives := s.Key == chain[0].Key || generates || supplies
 		return drives && !Same(gitops.Inputs(s.Now.Fields), gitops.Inputs(s.Target))
 	})
+}
+
+// repairsValuesOf reports whether a step takes back a change to the values that a sync reads, and no repository has that change.
+func (s *Step) repairsValuesOf(sync *Live) bool {
+	link := gitops.Link{Resource: s.resourceName(), Namespace: s.Namespace, Name: s.Name}
+	if s.Action == Complete || !slices.Contains(gitops.InputsOf(sync.Fields), link) {
+		return false
+	}
+	fromRepository := gitops.SyncOf(s.Newest()) != gitops.Sync{} && s.undoesSync()
+	return !fromRepository && (s.Action != Revert || s.ordersDiffer(s.Now.Fields, s.Target))
 }
