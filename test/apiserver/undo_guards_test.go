@@ -165,8 +165,16 @@ func (i incident) looksAgain() {
 		"settings -n relapse: changed back by warden: data.mode", "login -n relapse: changed back by warden: data.password",
 		"extra -n relapse: created again by warden", "service/web -n relapse: deleted again by an unknown writer")
 	again := regexp.MustCompile(` --kubeconfig=\S+`).ReplaceAllString(lastLine(out), "")
-	i.run("k delete cm/extra secret/login; " + again)
-	i.run("is secret/login data.password AAAA; k get svc/web")
+	i.run(again)
+	i.run("is secret/login data.password AAAA; k get svc/web; gone cm/extra")
+	i.run("k get cm/settings -o jsonpath='{.data}'", "~worse")
+
+	undo = i.undo() + " --by=kubectl-patch"
+	i.run("edit kubectl-patch cm/settings 'data: {mode: bad}'; edit terraform cm/settings 'data: {other: kept}'")
+	i.run("k create cm last --from-literal=a=b --field-manager=kubectl-patch")
+	out = i.fails(undo+after("last", "edit warden cm/settings 'data: {mode: worse}'"), "the undo will not last")
+	i.run(regexp.MustCompile(` --kubeconfig=\S+`).ReplaceAllString(lastLine(out), ""))
+	i.run("k get cm/settings -o jsonpath='{.data}'", "kept", "~worse", "~bad")
 
 	i.run("k create secret generic token --from-literal=a=b; k delete secret/token")
 	i.fails("keelson undelete secret/token -n $NS --apply"+after("secrets", "edit warden secret/token 'data: {a: BBBB}'"),

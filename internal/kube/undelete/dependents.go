@@ -235,7 +235,8 @@ func (p *planner) appendDeleted(others []*candidate, keys []string) []*candidate
 // mayFollow reports whether an existing object can be part of a cascade. Endpoints go at once with their Service, or never.
 func (c *candidate) mayFollow() bool {
 	byName := len(c.ties.Trackers) > 0 || c.resource.Kind == "Secret" // it may be an output
-	if !c.doomed {                                                    // a backup ends with it
+
+	if !c.doomed { // a backup ends with it
 		return c.err != nil || len(c.ties.Owners) > 0 || byName
 	}
 	collected := len(c.owners) > 0 || len(c.ties.Owners) > 0 && c.resource.Kind != "Endpoints"

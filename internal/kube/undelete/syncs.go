@@ -69,7 +69,7 @@ func (p *planner) movedOn(ctx context.Context, sync *query.Entry, below []string
 		return "its repository has moved on to " + escape(newest)
 	case parent.deleted:
 		return p.movedOn(ctx, &parent.Entry, append(below, sync.Key))
-	case above != "" && above != applied && gitops.Dropped(link.Resource, parent.Object.Fields, fields):
+	case above != "" && gitops.Dropped(link.Resource, parent.Object.Fields, fields):
 		return "the commit " + escape(above) + " of " + parent.FullTitle() + " no longer has it"
 	}
 	return ""
