@@ -16,7 +16,7 @@ import (
 
 // lineageFacts are what the site's past excuses.
 type lineageFacts struct {
-	copied    bool      // a drill, a clone or another site has used the backup locations
+	copied    bool      // a drill, a clone, an old majority or another site has used the backup locations
 	relocated bool      // the machines have had other identities
 	detached  time.Time // from its past, by a reset or by etcd's runbook; earlier snapshots never expire
 }
