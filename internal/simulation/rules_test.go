@@ -160,8 +160,9 @@ func (w *world) checkRenewals() {
 
 // backupFacts are what keelson snapshot list shows of one location.
 type backupFacts struct {
-	newest int64     // the revision
-	oldest time.Time // of the continuous backup
+	newest   int64     // the revision
+	timeline int64     // that has it
+	oldest   time.Time // of the continuous backup
 }
 
 // listBackups reports whether the location could be read.
@@ -169,13 +170,16 @@ func (w *world) listBackups(m *machine, location string) (facts backupFacts, ok 
 	out, code := m.quietly("snapshot", "list", "-o=json", location)
 	var rows []struct {
 		Revision   int64
+		Timeline   int64
 		OldestTime time.Time
 	}
 	if _, list, found := strings.Cut(out, "["); code != 0 || !found || json.NewDecoder(strings.NewReader("["+list)).Decode(&rows) != nil {
 		return facts, false
 	}
 	for _, row := range rows {
-		facts.newest = max(facts.newest, row.Revision)
+		if row.Revision >= facts.newest {
+			facts.newest, facts.timeline = row.Revision, row.Timeline
+		}
 		if facts.oldest.IsZero() || !row.OldestTime.IsZero() && row.OldestTime.Before(facts.oldest) {
 			facts.oldest = row.OldestTime
 		}

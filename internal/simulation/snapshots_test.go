@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"os"
 	"path"
 	"slices"
@@ -68,7 +69,12 @@ func (m *machine) restore(args ...string) bool {
 		return ok
 	}
 	if m.w.site.continuous != nowhere {
-		return m.restore(m.w.site.continuousLocation(m))
+		location := m.w.site.continuousLocation(m)
+		if m.restore(location) {
+			return true
+		}
+		facts, _ := m.w.listBackups(m, location) // without a timeline, the restore fails
+		return strings.Contains(out, "add --timeline") && m.restore(location, fmt.Sprint("--timeline=", facts.timeline))
 	}
 	own := m.w.ownSnapshots(m)
 	return len(own) > 0 && m.restore(strings.TrimSuffix(m.w.site.snapshotLocation(m), "/")+"/"+own[len(own)-1].String())

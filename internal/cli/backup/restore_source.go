@@ -94,7 +94,8 @@ func (r *recovery) errRolledBack(newest restore.Source, later []notice.Notice) e
 }
 
 func tryAnother(err error) error {
-	return advice.Hint(err, "\nkeelson snapshot list shows the backups, and keelson restore SOURCE restores the one that you name")
+	return advice.Hint(err, "\nkeelson snapshot list shows the backups, and keelson restore SOURCE restores the one that you name. "+
+		"For a timeline of a continuous backup, add --timeline=NUMBER")
 }
 
 // openBest opens the newest backup of the chosen store. If that is unusable, the user must name another, since it would lose more.
