@@ -27,34 +27,42 @@ func completeRequests(requests []*request, err error) {
 // takes well below a millisecond.
 const trimSlice = 500
 
-// commitLoop is the committer, the only goroutine that creates and publishes states.
+// commitLoop is the committer, the only goroutine that creates states.
 func (s *Store) commitLoop(ctx context.Context) (err error) {
 	// The cancellation of one caller must not reach the log: a batch belongs to many
 	// callers.
 	background := context.WithoutCancel(ctx)
+	var g *group
 	defer func() {
 		s.queue.close()
+		_ = s.drain(g) // each flight has told its own requests
+		refuse(g.requests, stoppedBy(err))
 		requests, _ := s.queue.take()
 		completeRequests(requests, stoppedBy(err))
 		close(s.queue.stopped)
 	}()
+	s.noteTrimmed(s.current())
 	for stopping := false; ; {
 		// Let the clients run that were just answered, and new ones. The larger the batch, the
 		// less an fsync costs each of its requests.
 		runtime.Gosched()
-		requests, err := s.queue.take()
-		if err != nil {
-			completeRequests(requests, stoppedBy(err))
+		g = new(group)
+		if s.forgetShown() {
+			_ = s.drain(g) // each flight has told its own requests
+		}
+		requests, err := s.queue.takeAtLeast(s.nextBatchSize())
+		if g.requests = append(g.requests, requests...); err != nil {
 			return err
 		}
 		switch {
-		case len(requests) > 0:
+		case len(g.requests) > 0:
 			s.queue.committing.Begin(time.Now())
-			err := s.commit(background, &group{requests: requests})
+			err := s.commit(background, g)
 			s.queue.committing.Discard()
-			if err != nil {
+			if g = new(group); err != nil {
 				return err
 			}
+		case len(s.flights.list) > 0: // they wake the committer when they land
 		case stopping:
 			return nil
 		case ctx.Err() == nil:
@@ -62,7 +70,11 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		s.trim()
+		s.trim(background)
+		if stopping && len(s.flights.list) > 0 {
+			<-s.flights.list[0].landed
+			continue
+		}
 		select {
 		case <-s.queue.wake:
 		case <-ctx.Done():
@@ -72,15 +84,23 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 	}
 }
 
+// refuse fails requests that may have been evaluated, on a state that was never published.
+func refuse(requests []*request, err error) {
+	for _, r := range requests {
+		r.err = nil
+	}
+	completeRequests(requests, err)
+}
+
 // stoppedBy returns the error for requests that were still queued when cause ended the committer.
 func stoppedBy(cause error) error {
-	if errors.Is(cause, eventlog.ErrLost) { // the next store can serve them
+	if errors.Is(cause, eventlog.ErrLost) {
 		return fmt.Errorf("%w: %w", ErrStopped, eventlog.ErrLost)
 	}
 	return ErrStopped
 }
 
-// Pending returns how long the committer has been working on its current batch; 0 if it has none.
+// Pending returns how long batches have been in flight without one finishing; 0 if there is none.
 func (s *Store) Pending() time.Duration { return s.queue.committing.Read(time.Now()).Age }
 
 // group is the requests of one batch, across the attempts to commit it.
@@ -90,20 +110,22 @@ type group struct {
 	bulky    bool // at the last evaluation: see bulkyBytes
 	trace    *batchTrace
 	diskFull bool // at the last evaluation
+	waited   bool // the committer has waited until it landed
+	expected int  // set when it lands: its requests, and those in the queue
 
 	// fence is a position that the head had after all requests had arrived, or -1. It is read
 	// only once: otherwise the writes of other instances could hold up a read forever.
 	fence eventlog.Position
 }
 
-// commit evaluates requests, appends their effects as one batch, publishes the new
-// state and answers everyone. An error is final.
+// commit evaluates requests, appends their effects as one batch, and launches the flight
+// that publishes the new state and answers everyone. An error is final.
 func (s *Store) commit(ctx context.Context, g *group) error {
 	g.fence, g.trace = -1, newBatchTrace(g.requests)
 	inTurn := s.opt.AppendInTurn != nil && s.contention.queues()
 	rebased := s.rebases() && len(g.requests) <= rebase.MaxRecords && s.contention.rebasing.try()
 	for idle, lost := 0, 0; ; rebased = false {
-		base, attempt, start := s.current().position, s.attempt, time.Now()
+		base, attempt, start := s.tip().position, s.attempt, time.Now()
 		if rebased {
 			attempt, inTurn = s.attemptRebased, false
 		} else if inTurn {
@@ -115,9 +137,9 @@ func (s *Store) commit(ctx context.Context, g *group) error {
 		}
 		switch {
 		case err == nil:
-			expected := s.queue.len() + len(g.requests)
-			completeRequests(g.requests, nil)
-			s.linger(expected, time.Since(start))
+			if g.waited {
+				s.linger(g.expected, time.Since(start))
+			}
 			return nil
 		case isFinal(err) || errors.Is(err, eventlog.ErrUnknown):
 			return s.failBatch(g.requests, err)
@@ -130,12 +152,11 @@ func (s *Store) commit(ctx context.Context, g *group) error {
 		}
 		// A batch that has only to reach its fence does not compete.
 		if inTurn = !inTurn && s.opt.AppendInTurn != nil && g.fence <= base; !inTurn {
-			g.trace.begin("catch_up")
-			if err := s.catchUp(ctx, max(g.fence, eventlog.Position(s.wanted.Load()))); err != nil {
+			if err := s.catchUp(ctx, g); err != nil {
 				return s.failBatch(g.requests, err)
 			}
 		}
-		if s.current().position > base {
+		if s.tip().position > base {
 			idle = 0
 		}
 		if idle++; max(idle, lost) > maxRetries {
@@ -159,7 +180,7 @@ func (s *Store) commitHalves(ctx context.Context, requests []*request) error {
 
 // attempt commits g on the assumption that no other instance has written.
 func (s *Store) attempt(ctx context.Context, g *group) error {
-	ev := s.newEvaluation(s.current(), s.values.cache.get)
+	ev := s.newEvaluation(s.tip(), s.tipValue)
 	if err := s.evaluate(ctx, ev, g, maxRounds); err != nil {
 		return err
 	}
@@ -168,16 +189,48 @@ func (s *Store) attempt(ctx context.Context, g *group) error {
 
 // appendEvaluated commits ev, the evaluation of g, if the head is still its base.
 func (s *Store) appendEvaluated(ctx context.Context, ev *evaluation, g *group) error {
-	return s.publishAfter(ctx, ev, g.requests, func() error {
-		if len(ev.records) == 0 {
-			return s.checkFence(ctx, ev, g)
-		}
-		batch, start := ev.batch(), time.Now()
-		err := s.log.Append(ctx, batch)
-		s.contention.commit = time.Since(start)
-		return s.outcome(ctx, g, batch, start, err)
-	})
+	if len(ev.records) == 0 {
+		return s.answer(ctx, ev, g, func() error { return s.checkFence(ctx, ev, g) })
+	}
+	send := s.log.Append
+	if s.opt.Pipeline != nil {
+		send = s.opt.Pipeline.Send
+	}
+	f, batch, start := s.newFlight(ctx, ev, g), ev.batch(), time.Now()
+	err := send(ctx, batch)
+	s.noteSent(start)
+	provisional, err := s.outcome(ctx, g, batch, start, err)
+	if err != nil {
+		_ = f.read() // the next evaluation reads again
+		return err
+	}
+	s.launchAfter(ctx, &missed{}, f, batch, start, provisional)
+	return nil
 }
+
+// noteSent records that the log has taken a batch, or refused it, since start.
+func (s *Store) noteSent(start time.Time) {
+	s.contention.commit = time.Since(start)
+	s.flights.sending.Observe(time.Now(), s.contention.commit)
+}
+
+// answer answers the requests of ev, which has no records, once fence has succeeded and the state of ev is published.
+func (s *Store) answer(ctx context.Context, ev *evaluation, g *group, fence func() error) error {
+	missing := ev.missing(s.opt.PrevBytes)
+	read := s.values.startFill(ctx, missing)
+	err := fence()
+	readErr := read()
+	if err != nil {
+		return err
+	}
+	if err := s.isolateDamage(ctx, ev, g.requests, missing, readErr); err != nil {
+		return err
+	}
+	g.waited = s.launch(ctx, &flight{state: &ev.state, ev: ev, group: g, read: nothing, show: nothing})
+	return nil
+}
+
+func nothing() error { return nil }
 
 // isBehind reports whether err means that the log is ahead of the state: the head has
 // moved, or another instance's compaction has deleted a value.
@@ -188,20 +241,17 @@ func isBehind(err error) bool {
 // failBatch fails requests whose batch was not appended or has an unknown outcome. It
 // returns err if that is fatal for the store.
 func (s *Store) failBatch(requests []*request, err error) error {
-	for _, r := range requests {
-		r.err = nil // evaluated on a state that was never published
-	}
 	final := isFinal(err)
 	switch {
 	case errors.Is(err, eventlog.ErrUnknown):
-		completeRequests(requests, fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
+		refuse(requests, fmt.Errorf("%w: %w", ErrUnknownOutcome, err))
 	case final:
-		completeRequests(requests, fmt.Errorf("%w: %w", ErrStopped, err))
+		refuse(requests, fmt.Errorf("%w: %w", ErrStopped, err))
 	case errors.Is(err, eventlog.ErrFull):
-		completeRequests(requests, fmt.Errorf("%w: %w", ErrNoSpace, err))
+		refuse(requests, fmt.Errorf("%w: %w", ErrNoSpace, err))
 	default:
 		s.opt.Logger.WithError(err).Warn("the log refused a batch of writes; its clients wait or get Unavailable")
-		completeRequests(requests, fmt.Errorf("%w: %w", ErrUnavailable, err))
+		refuse(requests, fmt.Errorf("%w: %w", ErrUnavailable, err))
 	}
 	if final {
 		return err
@@ -266,42 +316,6 @@ func (ev *evaluation) run(r *request) {
 		panic(fmt.Sprintf("store: a request failed after it had changed something: %v", r.err))
 	}
 }
-
-// publishAfter publishes the state of ev once step has succeeded. During step, it reads the
-// values that responses and events wait for.
-func (s *Store) publishAfter(ctx context.Context, ev *evaluation, requests []*request, step func() error) error {
-	missing := ev.missing(s.opt.PrevBytes)
-	read := make(chan error, 1)
-	if len(missing) > 0 {
-		go func() { read <- s.values.fill(ctx, missing) }()
-	} else {
-		read <- nil
-	}
-
-	err := step()
-	readErr := <-read
-	if err != nil {
-		return err
-	}
-	if len(ev.records) == 0 {
-		return s.isolateDamage(ctx, ev, requests, missing, readErr)
-	}
-	for try := 0; errors.Is(readErr, ErrUnavailable) && try < fillTries; try++ {
-		time.Sleep(resolvePause << try)
-		readErr = s.values.fill(ctx, missing)
-	}
-	if readErr = s.isolateDamage(ctx, ev, requests, missing, readErr); readErr != nil {
-		ev.dropUnread()
-		// The batch is durable, but nobody can be told its results.
-		err = fmt.Errorf("%w: reading values: %w", eventlog.ErrUnknown, readErr)
-	}
-	s.publish(ev)
-	return err
-}
-
-// fillTries is how often the values that a durable batch needs are read again. If all
-// tries fail, events lose their PrevKv, which some watchers take for an error.
-const fillTries = 5
 
 // isolateDamage handles err, the result of reading missing. If a value is damaged, only the
 // requests that need it fail, and events omit it, so one damaged record does not block all
@@ -421,6 +435,7 @@ func (s *Store) publish(ev *evaluation) {
 		s.listener.OnApply(applied)
 	}
 	close(told)
+	s.noteTrimmed(&ev.state)
 }
 
 // logAlarm tells the operator that an alarm was raised or disarmed.

@@ -17,10 +17,9 @@ import (
 
 // trim takes some of what compaction has freed out of the index, and passes it to the
 // deleter. It continues after the next batch.
-func (s *Store) trim() {
-	st := s.current()
-	if st.trimmed() {
-		s.deleter.add(nil, 0, st.compacted)
+func (s *Store) trim(ctx context.Context) {
+	st := s.tip()
+	if n := len(s.flights.list); st.trimmed() || n > 0 && s.flights.list[n-1].ev == nil {
 		return
 	}
 	next := st.edit()
@@ -39,13 +38,23 @@ func (s *Store) trim() {
 	} else {
 		s.queue.wakeUp()
 	}
-	for _, seq := range freed {
-		s.values.cache.drop(seq)
+	s.launch(ctx, &flight{state: &next, read: nothing, show: func() error {
+		for _, seq := range freed {
+			s.values.cache.drop(seq)
+		}
+		s.values.damaged.drop(freed)
+		close(s.swapState(next))
+		s.deleter.addVersions(corpses, next.compacted)
+		s.deleter.add(freed, of, through)
+		return nil
+	}})
+}
+
+// noteTrimmed tells the deleter if the newest compaction of st, which is published, frees nothing more.
+func (s *Store) noteTrimmed(st *state) {
+	if st.trimmed() {
+		s.deleter.add(nil, 0, st.compacted)
 	}
-	s.values.damaged.drop(freed)
-	close(s.swapState(next))
-	s.deleter.addVersions(corpses, next.compacted)
-	s.deleter.add(freed, of, through)
 }
 
 // deleter deletes records from the log, while the committer continues. What is left over

@@ -87,9 +87,6 @@ func (s *Store) linger(expected int, took time.Duration) {
 	case s.opt.AppendInTurn != nil && s.contention.slow():
 		s.awaitStragglers()
 	case expected <= 2:
-	case s.opt.Forwarded && took >= maxLinger:
-		// Clients of other nodes return a round trip later, so they never all arrive.
-		s.queue.await(expected, min(took/8, maxLinger))
 	case s.rebases() && s.contention.lingering.try():
 		s.contention.lingering.note(s.queue.await(expected, min(took/2, maxLinger)))
 	}

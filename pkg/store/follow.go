@@ -30,10 +30,17 @@ func (s *Store) follow(ctx context.Context) error {
 	return nil
 }
 
-// catchUp reads the log at least once, and until the state has reached position.
-func (s *Store) catchUp(ctx context.Context, position eventlog.Position) error {
+// catchUp lands all flights. It then reads the log at least once, and until the state has reached the fence of g.
+func (s *Store) catchUp(ctx context.Context, g *group) error {
+	_ = s.drain(g) // the batch of g is not in the log, whatever has become of the others
+	g.trace.begin("catch_up")
+	position := max(g.fence, eventlog.Position(s.wanted.Load()))
 	for {
-		if found, err := s.readTail(ctx); !found || s.Position() >= position {
+		found, err := s.readTail(ctx)
+		if !found && s.Position() < g.fence { // the fence was provisional, and is dropped
+			g.fence = -1
+		}
+		if !found || s.Position() >= position {
 			return err
 		}
 	}
@@ -57,7 +64,7 @@ func (s *Store) readTail(ctx context.Context) (found bool, err error) {
 	if err != nil || len(batches) == 0 {
 		return false, err
 	}
-	ev, err := s.replay(batches)
+	ev, err := s.replay(s.current(), s.values.cache.get, batches)
 	if err == nil {
 		err = s.publishReplayed(ctx, ev)
 	}
@@ -67,9 +74,9 @@ func (s *Store) readTail(ctx context.Context) (found bool, err error) {
 	return err == nil, err
 }
 
-// replay applies the batches of other instances to a copy of the newest state.
-func (s *Store) replay(batches []eventlog.Batch) (*evaluation, error) {
-	ev := s.newEvaluation(s.current(), s.values.cache.get)
+// replay applies the batches of other instances to a copy of st.
+func (s *Store) replay(st *state, cached func(seq int64) ([]byte, bool), batches []eventlog.Batch) (*evaluation, error) {
+	ev := s.newEvaluation(st, cached)
 	for i := range batches {
 		for j := range batches[i].Records {
 			if err := ev.replay(&batches[i].Records[j]); err != nil {
@@ -82,9 +89,6 @@ func (s *Store) replay(batches []eventlog.Batch) (*evaluation, error) {
 
 // publishReplayed publishes the result of replay, whose batches must be durable.
 func (s *Store) publishReplayed(ctx context.Context, ev *evaluation) error {
-	if len(ev.records) == 0 {
-		return nil
-	}
 	missing := ev.missing(s.opt.PrevBytes)
 	err := s.values.fill(ctx, missing)
 	if errors.Is(err, ErrCompacted) {

@@ -10,13 +10,17 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// outcome returns the result of an append that returned err, and looks it up if it is unknown.
-func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) error {
+// outcome returns the result of an append that returned err, and looks it up if it is unknown. A batch that
+// was looked up is durable.
+func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) (provisional bool, _ error) {
+	provisional = err == nil && s.opt.Pipeline != nil
 	if isUnknown(err) {
 		_, err = s.resolve(ctx, g, batch.ID, batch.Position(), err)
 	}
-	s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
-	return err
+	if err != nil { // else its flight reports it
+		s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
+	}
+	return provisional, err
 }
 
 var errNotFound = eventlog.Sentinel("a lookup did not find it", eventlog.ErrStale)
@@ -42,6 +46,9 @@ func isUnknown(err error) bool {
 // means that the batch is not there and may be evaluated again, and ErrUnknown that the log does not answer.
 func (s *Store) resolve(ctx context.Context, g *group, id eventlog.BatchID, last eventlog.Position, cause error) ([]eventlog.Batch, error) {
 	s.opt.Logger.WithError(cause).Warn("the log did not say whether a batch is durable; looking it up")
+	if err := s.drain(g); err != nil { // the batch shares the fate of those before it
+		return nil, err
+	}
 	for try, pause := 1, resolvePause; ; try, pause = try+1, min(2*pause, lastResolvePause) {
 		found, err := s.lookUp(ctx, id, last)
 		switch {

@@ -61,7 +61,7 @@ type queue struct {
 	mu       sync.Mutex
 	requests []*request
 	rider    *request // joins the next batch, but starts none
-	awaited  int      // see await
+	awaited  int      // the number of requests that wakes the committer again
 	closed   bool
 	err      error // why the committer must stop: see fail
 }
@@ -117,9 +117,16 @@ func (q *queue) await(n int, limit time.Duration) bool {
 }
 
 // take removes all requests from the queue and returns them.
-func (q *queue) take() ([]*request, error) {
+func (q *queue) take() ([]*request, error) { return q.takeAtLeast(0) }
+
+// takeAtLeast is take if n requests are queued. Otherwise it takes none, and the committer is woken when they are.
+func (q *queue) takeAtLeast(n int) ([]*request, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if len(q.requests) < n {
+		q.awaited = n
+		return nil, q.err
+	}
 	requests := q.requests
 	q.requests = nil
 	if len(requests) > 0 && q.rider != nil {

@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -20,11 +19,9 @@ func (s *Store) rebases() bool {
 	return s.opt.AppendRebased != nil && s.contention.shared() && !s.contention.slow()
 }
 
-var errMoved = errors.New("the batch was stored after others")
-
 // attemptRebased commits g on the assumption that other instances have written only other keys.
 func (s *Store) attemptRebased(ctx context.Context, g *group) error {
-	ev := s.newEvaluation(s.current(), s.values.cache.get)
+	ev := s.newEvaluation(s.tip(), s.tipValue)
 	ev.terms = &rebase.Terms{Headroom: rebase.MaxBytes}
 	if err := s.evaluate(ctx, ev, g, maxRounds); err != nil {
 		return err
@@ -35,41 +32,41 @@ func (s *Store) attemptRebased(ctx context.Context, g *group) error {
 		}
 		return s.appendEvaluated(ctx, ev, g)
 	}
-	var stored []eventlog.Batch
-	err := s.publishAfter(ctx, ev, g.requests, func() (err error) {
-		batch, start := ev.batch(), time.Now()
-		stored, err = s.opt.AppendRebased(ctx, batch, *ev.terms)
-		s.contention.commit = time.Since(start)
-		if isUnknown(err) {
-			stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
-		}
-		s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
-		s.contention.rebasing.note(err == nil)
-		s.contention.wrote(len(stored) > 1, start)
-		if len(stored) > 1 {
-			return errMoved
-		}
-		return err
-	})
-	if !errors.Is(err, errMoved) {
-		return err
+	f, batch, start := s.newFlight(ctx, ev, g), ev.batch(), time.Now()
+	stored, err := s.opt.AppendRebased(ctx, batch, *ev.terms)
+	s.noteSent(start)
+	provisional := err == nil && s.opt.Pipeline != nil
+	if isUnknown(err) {
+		stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
 	}
-	others, own, err := s.evaluateAgain(ev, g.requests, stored)
+	s.contention.rebasing.note(err == nil)
+	s.contention.wrote(len(stored) > 1, start)
 	if err != nil {
-		return fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
+		s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))
+		_ = f.read() // the next evaluation reads again
+		return err
 	}
-	return s.publishBoth(ctx, others, own, g.requests)
+	others := &missed{}
+	if len(stored) > 1 {
+		_ = f.read() // its values are now in the cache
+		if others, ev, err = s.evaluateAgain(ev, g.requests, stored); err != nil {
+			return fmt.Errorf("%w: %w", eventlog.ErrUnknown, err)
+		}
+		f = s.newFlight(ctx, ev, g)
+	}
+	s.launchAfter(ctx, others, f, &stored[len(stored)-1], start, provisional)
+	return nil
 }
 
 // evaluateAgain repeats first where its batch, the last of stored, has ended up. That gives the
-// responses their revisions. The batch is durable, so it uses nothing that may have changed since,
+// responses their revisions. The batch is stored, so it uses nothing that may have changed since,
 // such as the clock, timeouts or the cache.
-func (s *Store) evaluateAgain(first *evaluation, requests []*request, stored []eventlog.Batch) (others, own *evaluation, err error) {
+func (s *Store) evaluateAgain(first *evaluation, requests []*request, stored []eventlog.Batch) (*missed, *evaluation, error) {
 	last := len(stored) - 1
-	if others, err = s.replay(stored[:last]); err != nil {
+	others, own, err := s.replayMissed(stored[:last])
+	if err != nil {
 		return nil, nil, err
 	}
-	own = s.newEvaluation(&others.state, others.value)
 	own.time, own.known = first.time, first.known
 	own.reserve(len(requests))
 	for _, r := range requests {

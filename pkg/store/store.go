@@ -1,15 +1,15 @@
 // Package store is etcd's data model over a log: it evaluates requests, commits their
 // effects in batches, and answers reads from memory.
 //
-//	writers ─▶ queue ─▶ committer ─ evaluate ─▶ Log.Append ─▶ publish ─▶ OnApply, answers
-//	                       │  ▲                                  │
-//	              trim ◀───┘  └── Log.Tail (other writers)       ▼
-//	               │                                      state (immutable)
-//	               ▼                                             │
-//	            deleter ─▶ Log.Compact             readers ◀─────┘ + values (cache, Log.Values)
+//	writers ─▶ queue ─▶ committer ─ evaluate ─▶ append ─▶ flights ─ durable ─▶ publish ─▶ OnApply, answers
+//	                       │  ▲                                                  │
+//	              trim ◀───┘  └── Log.Tail (other writers)                       ▼
+//	               │                                                      state (immutable)
+//	               ▼                                                             │
+//	            deleter ─▶ Log.Compact                             readers ◀─────┘ + values (cache, Log.Values)
 //
-// One goroutine, the committer, makes new states. All others read the newest published
-// state without a lock.
+// One goroutine, the committer, makes new states. They are published in order, each once it is durable (flight.go). All
+// others read the newest published state without a lock.
 package store
 
 import (
@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -101,7 +102,9 @@ type Options struct {
 	AppendInTurn eventlog.TurnFunc
 	// AppendRebased, if the log has it, spares most of these turns.
 	AppendRebased rebase.Func
-	// Forwarded says that other nodes forward their writes to this store.
+	// Pipeline, if the log has it, lets the store send a batch before the one before it is durable.
+	Pipeline pipeline.Log
+	// Forwarded has no effect.
 	Forwarded bool
 
 	// OnCommit is called for every batch that this store has given to the log, with the
@@ -150,6 +153,7 @@ type Store struct {
 	values        *values
 	published     atomic.Pointer[published]
 	queue         *queue
+	flights       flights
 	timeout       sharedTimeout
 	deleter       *deleter
 	unsynced      unsynced
@@ -317,6 +321,9 @@ func (s *Store) Reach(ctx context.Context, revision int64) error {
 	return s.waitApplied(ctx, 0, revision, &sharedTimeout{})
 }
 
+// recheckHead is how long a fence waits for a position before it asks again: the head may have been provisional, and dropped.
+const recheckHead = time.Second
+
 // waitApplied waits until the published state has reached both position and revision, or
 // until timeout expires.
 func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, revision int64, timeout *sharedTimeout) error {
@@ -330,9 +337,17 @@ func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, rev
 		if expired == nil {
 			expired = timeout.expired()
 		}
+		var doubt <-chan time.Time
+		if s.opt.Pipeline != nil && p.position < position {
+			doubt = time.After(recheckHead)
+		}
 		s.Notify(max(position, p.position+1))
 		select {
 		case <-p.next:
+		case <-doubt:
+			if head, err := s.log.Head(ctx); err == nil {
+				position = min(position, head)
+			}
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-expired:

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -23,18 +22,18 @@ func valueBytes(records []eventlog.Record) (bytes int) {
 }
 
 // attemptInTurn commits g while other instances wait. It evaluates g on top of their latest
-// batches, and publishes those only afterwards: its own commit proves that they are durable.
+// batches, and publishes those only afterwards: they may not be durable before.
 func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
-	var others, own *evaluation
+	var others *missed
+	var own *evaluation
 	var batch *eventlog.Batch
 	var built time.Time
 	start, sentAhead := time.Now(), g.bulky
 	g.trace.begin("catch_up")
-	err := s.opt.AppendInTurn(ctx, s.current().position, func(missed []eventlog.Batch) (_ *eventlog.Batch, err error) {
-		if others, err = s.replay(missed); err != nil {
+	err := s.opt.AppendInTurn(ctx, s.tip().position, func(batches []eventlog.Batch) (_ *eventlog.Batch, err error) {
+		if others, own, err = s.replayMissed(batches); err != nil {
 			return nil, err
 		}
-		own = s.newEvaluation(&others.state, others.value)
 		if !g.isolated && !sentAhead {
 			s.extend(g)
 		}
@@ -45,9 +44,10 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 		batch, built = own.batch(), time.Now()
 		return batch, nil
 	})
+	provisional := s.opt.Pipeline != nil
 	if batch != nil && len(batch.Records) > 0 {
-		s.contention.commit = time.Since(built)
-		err = s.outcome(ctx, g, batch, start, err)
+		s.noteSent(built)
+		provisional, err = s.outcome(ctx, g, batch, start, err)
 	}
 	if sentAhead && batch != nil && errors.Is(err, eventlog.ErrStale) {
 		return errTooBulky
@@ -55,19 +55,55 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 	if err != nil {
 		return err
 	}
-	s.contention.wrote(len(others.records) > 0, start)
-	return s.publishBoth(ctx, others, own, g.requests)
+	s.contention.wrote(len(others.batches) > 0, start)
+	if len(batch.Records) == 0 {
+		return s.answer(ctx, own, g, func() error {
+			s.launch(ctx, s.missedFlights(ctx, others, provisional)...)
+			return nil
+		})
+	}
+	s.launchAfter(ctx, others, s.newFlight(ctx, own, g), batch, start, provisional)
+	return nil
 }
 
-// publishBoth publishes the batches of other instances, and then the one that was stored after them.
-func (s *Store) publishBoth(ctx context.Context, others, own *evaluation, requests []*request) error {
-	return s.publishAfter(ctx, own, requests, func() error {
-		err := s.publishReplayed(ctx, others)
-		if err != nil && len(own.records) > 0 {
-			return fmt.Errorf("%w: reading values: %w", eventlog.ErrUnknown, err)
+// missed has the batches of other instances that precede one of this store. Each is published by itself, so that a reader who needs
+// the first does not wait until the last is durable.
+type missed struct {
+	batches     []eventlog.Batch
+	evaluations []*evaluation
+}
+
+// replayMissed applies batches to the tip, and begins the evaluation that follows them.
+func (s *Store) replayMissed(batches []eventlog.Batch) (*missed, *evaluation, error) {
+	m, st, cached := &missed{batches: batches}, s.tip(), s.tipValue
+	for i := range batches {
+		ev, err := s.replay(st, cached, batches[i:i+1])
+		if err != nil {
+			return nil, nil, err
 		}
-		return err
-	})
+		m.evaluations, st, cached = append(m.evaluations, ev), &ev.state, ev.value
+	}
+	return m, s.newEvaluation(st, cached), nil
+}
+
+func (s *Store) missedFlights(ctx context.Context, m *missed, provisional bool) (flights []*flight) {
+	for i, ev := range m.evaluations {
+		f := s.newFlight(ctx, ev, nil)
+		if provisional {
+			f.batch = &m.batches[i]
+		}
+		flights = append(flights, f)
+		s.contention.foreign = time.Now()
+	}
+	return flights
+}
+
+// launchAfter launches the batches of other instances, and then own, whose batch was stored after them.
+func (s *Store) launchAfter(ctx context.Context, others *missed, own *flight, batch *eventlog.Batch, sent time.Time, provisional bool) {
+	if own.sent = sent; provisional {
+		own.batch = batch
+	}
+	own.group.waited = s.launch(ctx, append(s.missedFlights(ctx, others, provisional), own)...)
 }
 
 // extend adds the requests that have arrived while g waited, and spares them a whole round.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"sync"
 
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -78,6 +79,16 @@ func (v *values) fill(ctx context.Context, fills []fill) error {
 		}
 	}
 	return err
+}
+
+// startFill runs fill in the background.
+func (v *values) startFill(ctx context.Context, fills []fill) (wait func() error) {
+	if len(fills) == 0 {
+		return nothing
+	}
+	done := make(chan error, 1)
+	go func() { done <- v.fill(ctx, fills) }()
+	return sync.OnceValue(func() error { return <-done })
 }
 
 // read returns the values of records, none of them nil.
