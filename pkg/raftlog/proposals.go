@@ -3,6 +3,8 @@ package raftlog
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
@@ -17,6 +19,9 @@ var errLost = fmt.Errorf("%w: the leader changed, and the batch was not committe
 type proposal struct {
 	batch    *eventlog.Batch // nil once its author does not wait any more
 	id       eventlog.BatchID
+	position eventlog.Position
+	seq      int64 // of its last record
+	certain  bool  // it cannot be stale: see pipeline.go
 	receipts []byte
 	term     uint64        // of the leader that proposed it
 	outcome  error         // set before done is closed
@@ -32,18 +37,53 @@ type proposals struct {
 
 	mu   sync.Mutex
 	open map[eventlog.BatchID]*proposal // mu
+	last eventlog.BatchID               // mu; of the newest one
+	term uint64                         // mu; of the newest entry that is applied
 }
 
-// add notes batch as proposed in term.
-func (ps *proposals) add(batch *eventlog.Batch, term uint64) *proposal {
-	p := &proposal{batch: batch, id: batch.ID, receipts: batch.Receipts, term: term, done: make(chan struct{})}
+// base is what a batch follows.
+type base struct {
+	after *proposal // nil for the head
+	term  uint64    // the result of quietTerm before the head was read
+}
+
+// quietTerm returns the term of the newest applied entry, or 0 if a proposal is open. If this node leads in that term, only its
+// own proposals can move the head.
+func (ps *proposals) quietTerm() uint64 {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
+	if len(ps.open) > 0 {
+		return 0
+	}
+	return ps.term
+}
+
+func (p *proposal) isDone() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// add notes batch as proposed in term, unless the proposal that it follows may have been replaced.
+func (ps *proposals) add(batch *eventlog.Batch, term uint64, on base) (*proposal, error) {
+	p := &proposal{
+		batch: batch, id: batch.ID, position: batch.Position(), seq: batch.Records[len(batch.Records)-1].Seq,
+		certain: on.after != nil || on.term == term, receipts: batch.Receipts, term: term, done: make(chan struct{}),
+	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if on.after != nil && (on.after.term != term || on.after.id != ps.last) {
+		return nil, fmt.Errorf("%w: the batch follows one of an earlier term", eventlog.ErrStale)
+	}
+	ps.last = p.id
 	if ps.open == nil {
 		ps.open = make(map[eventlog.BatchID]*proposal)
 	}
 	ps.open[p.id] = p
-	return p
+	return p, nil
 }
 
 // withdraw makes the tickets up to t expire, and reports whether all batches with their receipts are committed. It
@@ -88,6 +128,7 @@ func (ps *proposals) settle(id eventlog.BatchID, outcome error) {
 func (ps *proposals) lost(term uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
+	ps.term = term
 	for _, p := range ps.open {
 		if p.term < term {
 			ps.end(p, errLost)
@@ -113,18 +154,12 @@ func (ps *proposals) abandon(p *proposal) bool {
 	return true
 }
 
-// settled waits until the outcome of every batch is known.
+// settled waits until the outcome of every batch that was proposed before the call is known.
 func (ps *proposals) settled(ctx context.Context, ended <-chan struct{}) error {
-	for {
-		ps.mu.Lock()
-		var p *proposal
-		for _, p = range ps.open {
-			break
-		}
-		ps.mu.Unlock()
-		if p == nil {
-			return nil
-		}
+	ps.mu.Lock()
+	open := slices.Collect(maps.Values(ps.open))
+	ps.mu.Unlock()
+	for _, p := range open {
 		select {
 		case <-p.done:
 		case <-ended:
@@ -133,6 +168,7 @@ func (ps *proposals) settled(ctx context.Context, ended <-chan struct{}) error {
 			return ctx.Err()
 		}
 	}
+	return nil
 }
 
 // newToken returns a channel that holds one token.

@@ -370,6 +370,27 @@ func (l *Log) ReportSnapshot(id uint64, received bool) {
 // batch is durable on a majority of the nodes, and applied on this one, when it
 // returns nil. While no majority answers it waits.
 func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
+	return l.exclusively(ctx, func() error {
+		base, err := l.checkBase(batch, nil)
+		if err != nil {
+			return err
+		}
+		commit := func() error {
+			p, err := l.propose(batch, base)
+			if err != nil {
+				return err
+			}
+			return l.await(ctx, p)
+		}
+		if hook := l.proposals.onAppend; hook != nil {
+			return hook(commit)
+		}
+		return commit()
+	})
+}
+
+// exclusively runs fn while nobody else proposes a batch.
+func (l *Log) exclusively(ctx context.Context, fn func() error) error {
 	if err := errors.Join(l.check(), ctx.Err()); err != nil {
 		return err
 	}
@@ -381,25 +402,24 @@ func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
 	case <-l.ended:
 		return l.check()
 	}
-	head := l.behind.Now()
-	if head.Position != batch.Base {
-		return fmt.Errorf("%w: the log is at position %d, the batch is based on %d", eventlog.ErrStale, head.Position, batch.Base)
-	}
-	if err := batch.Check(head.Seq); err != nil { // every node would fail at it
-		return err
-	}
-	if hook := l.proposals.onAppend; hook != nil {
-		return hook(func() error { return l.commit(ctx, batch) })
-	}
-	return l.commit(ctx, batch)
+	return fn()
 }
 
-// commit proposes batch and waits for its fate.
-func (l *Log) commit(ctx context.Context, batch *eventlog.Batch) error {
-	p, err := l.propose(batch)
-	if err != nil {
-		return err
+// checkBase fails unless batch follows the proposal after, or the head if that is nil.
+func (l *Log) checkBase(batch *eventlog.Batch, after *proposal) (base, error) {
+	b := base{after: after, term: l.proposals.quietTerm()} // before the head is read
+	head := l.behind.Now()
+	if after != nil {
+		head.Position, head.Seq = after.position, after.seq
 	}
+	if head.Position != batch.Base {
+		return b, fmt.Errorf("%w: the log is at position %d, the batch is based on %d", eventlog.ErrStale, head.Position, batch.Base)
+	}
+	return b, batch.Check(head.Seq) // every node would fail at it
+}
+
+// await waits for the fate of p.
+func (l *Log) await(ctx context.Context, p *proposal) (err error) {
 	select {
 	case <-p.done:
 		return p.outcome
@@ -421,7 +441,7 @@ func (l *Log) commit(ctx context.Context, batch *eventlog.Batch) error {
 }
 
 // propose hands batch to raft, or says why nothing of it will ever be there.
-func (l *Log) propose(batch *eventlog.Batch) (*proposal, error) {
+func (l *Log) propose(batch *eventlog.Batch, on base) (*proposal, error) {
 	entry := entryOf(batch)
 	type answer struct {
 		p   *proposal
@@ -443,7 +463,11 @@ func (l *Log) propose(batch *eventlog.Batch) (*proposal, error) {
 			answers <- answer{err: fmt.Errorf("%w: %w", eventlog.ErrRejected, err)}
 			return
 		}
-		p := l.proposals.add(batch, s.GetTerm())
+		p, err := l.proposals.add(batch, s.GetTerm(), on)
+		if err != nil {
+			answers <- answer{err: err}
+			return
+		}
 		if err := raw.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &s.ID, Entries: []*raftpb.Entry{entry}}); err != nil {
 			l.proposals.settle(p.id, err)
 			answers <- answer{err: fmt.Errorf("%w: %w", ErrNotLeader, err)}

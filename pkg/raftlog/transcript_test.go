@@ -496,7 +496,7 @@ func (s *sim) append(n *simNode, key string) {
 		Key: []byte(key), Value: []byte("value"), CreateRevision: head.Revision + 1, Version: 1,
 	}}
 	var p *proposal
-	if err := s.drive(n, func() (err error) { p, err = n.log.propose(b); return err }); err != nil {
+	if err := s.drive(n, func() (err error) { p, err = n.log.propose(b, base{}); return err }); err != nil {
 		s.sayf("%d: %s: %v", n.id, key, err)
 		return
 	}

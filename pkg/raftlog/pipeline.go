@@ -1,0 +1,105 @@
+package raftlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
+	"github.com/keelson-io/keelson/pkg/eventlog"
+)
+
+// A node that applies an entry compares only its base with the head. So a batch that follows a provisional one would also be applied
+// after another leader's batch at that position. It is therefore proposed only if the batch before it is certain: it is applied as
+// it is if it is committed at all, and this leader's later entries are not committed without it.
+
+// pipelineDepth is enough for a write to leave at once, whatever the distance between the nodes.
+const pipelineDepth = 16
+
+// sender implements pipeline.Log.
+type sender struct {
+	log *Log
+
+	mu   sync.Mutex
+	sent []*proposal // mu; oldest first
+}
+
+// Pipeline is for keelson's own use.
+func (l *Log) Pipeline() pipeline.Log { return &sender{log: l} }
+
+func (*sender) Depth() int { return pipelineDepth }
+
+func (s *sender) Send(ctx context.Context, batch *eventlog.Batch) error {
+	return s.log.exclusively(ctx, func() error {
+		after, err := s.openBase(ctx)
+		if err != nil {
+			return err
+		}
+		base, err := s.log.checkBase(batch, after)
+		if err != nil {
+			return err
+		}
+		p, err := s.log.propose(batch, base)
+		if err != nil {
+			return err
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.sent = append(s.sent, p)
+		return nil
+	})
+}
+
+// openBase returns the proposal that the next batch follows, or nil if that is applied.
+func (s *sender) openBase(ctx context.Context) (*proposal, error) {
+	s.mu.Lock()
+	var p *proposal
+	if len(s.sent) > 0 {
+		p = s.sent[len(s.sent)-1]
+	}
+	s.mu.Unlock()
+	if p == nil || p.certain && !p.isDone() {
+		return p, nil
+	}
+	select {
+	case <-p.done:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-s.log.ended:
+		return nil, s.log.check()
+	}
+	if p.outcome != nil {
+		return nil, pipeline.ErrDropped
+	}
+	return nil, nil
+}
+
+func (s *sender) Await(ctx context.Context, batch *eventlog.Batch) error {
+	s.mu.Lock()
+	var p *proposal
+	if len(s.sent) > 0 {
+		p = s.sent[0]
+	}
+	s.mu.Unlock()
+	if p == nil || p.id != batch.ID {
+		return fmt.Errorf("%w: batch %d is not the oldest provisional one", eventlog.ErrFailed, batch.Position())
+	}
+	switch err := s.log.await(ctx, p); {
+	case errors.Is(err, eventlog.ErrUnknown):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w: %w", pipeline.ErrDropped, err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sent[0] = nil
+	s.sent = s.sent[1:]
+	return nil
+}
+
+func (s *sender) Rewind() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sent = nil
+}
