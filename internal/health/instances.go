@@ -65,7 +65,7 @@ func publish(ctx context.Context, roster driver.Roster, n Node) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, driver.PublishDelay+publishTimeout)
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	return roster.Publish(ctx, facts)
 }

@@ -205,6 +205,9 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 		n.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
 	n.peers.Use(log)
+	if n.cfg.OnPipeline != nil {
+		n.cfg.OnPipeline(log.Pipeline())
+	}
 	return &nodeLog{Log: log, node: n}, nil
 }
 

@@ -9,10 +9,12 @@ import (
 	"github.com/sirupsen/logrus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -41,9 +43,7 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
-	// Of the newest log; nil unless a shared database has them. They belong to keep while that runs.
-	turns  eventlog.TurnFunc
-	rebase rebase.Func
+	appends service.Appends // of the newest log; it belongs to keep while that runs
 
 	judge duty.Judge // belongs to the running generation
 
@@ -87,8 +87,9 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
 	b.judge.Actions = set.actions
-	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.turns = turns }
-	set.data.OnRebase = func(f rebase.Func) { b.rebase = f }
+	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.appends.Turns = turns }
+	set.data.OnRebase = func(f rebase.Func) { b.appends.Rebased = f }
+	set.data.OnPipeline = func(p pipeline.Log) { b.appends.Pipeline = p }
 	var err error
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err

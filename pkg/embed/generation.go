@@ -50,7 +50,7 @@ func (b *backend) newGeneration(data driver.Log) *generation {
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()
 	b := g.backend
-	log, turns, rebased := b.set.backups.Tap(g.data, b.turns, b.rebase)
+	log, appends := b.set.backups.Tap(g.data, b.appends)
 	var syncLog func(context.Context, eventlog.Position) error
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
 		syncLog = b.timedSync(log)
@@ -73,9 +73,9 @@ func (g *generation) load(ctx context.Context) error {
 		MemberID:       b.memberID,
 		TokenTTL:       time.Duration(b.set.AuthTokenTTL) * time.Second,
 		Admit:          b.responses.Admit,
-		AppendInTurn:   turns,
-		AppendRebased:  rebased,
-		Forwarded:      b.node != nil,
+		AppendInTurn:   appends.Turns,
+		AppendRebased:  appends.Rebased,
+		Pipeline:       appends.Pipeline,
 		OnCommit:       b.committed,
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,

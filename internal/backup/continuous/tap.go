@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -100,15 +100,20 @@ func (t *Tap) Turns(turn eventlog.TurnFunc) eventlog.TurnFunc {
 	}
 }
 
-// Rebased is Turns for a rebase.Func.
-func (t *Tap) Rebased(appendRebased rebase.Func) rebase.Func {
-	return func(ctx context.Context, b *eventlog.Batch, terms rebase.Terms) ([]eventlog.Batch, error) {
-		stored, err := appendRebased(ctx, b, terms)
-		for i := range stored {
-			t.add(&stored[i])
-		}
-		return stored, err
+// Pipeline returns p, which belongs to the tapped log, with its batches passing through t once they are durable.
+func (t *Tap) Pipeline(p pipeline.Log) pipeline.Log { return tappedPipeline{p, t} }
+
+type tappedPipeline struct {
+	pipeline.Log
+	tap *Tap
+}
+
+func (p tappedPipeline) Await(ctx context.Context, b *eventlog.Batch) error {
+	err := p.Log.Await(ctx, b)
+	if err == nil {
+		p.tap.add(b)
 	}
+	return err
 }
 
 // Tail implements eventlog.Log.

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -25,23 +26,30 @@ import (
 // tapBytes is the memory for batches that are not shipped yet.
 const tapBytes = 16 << 20
 
-// Tap returns the log and the functions that the store of a new generation must use. The functions may be nil.
-func (s *Service) Tap(log eventlog.Log, turns eventlog.TurnFunc, rebased rebase.Func) (eventlog.Log, eventlog.TurnFunc, rebase.Func) {
+// Appends are the ways to append to a log besides its own method. Each may be nil, and Rebased needs a Pipeline.
+type Appends struct {
+	Turns    eventlog.TurnFunc
+	Rebased  rebase.Func
+	Pipeline pipeline.Log
+}
+
+// Tap returns the log that the store of a new generation must use, and how it must append.
+func (s *Service) Tap(log eventlog.Log, appends Appends) (eventlog.Log, Appends) {
 	if s.logStore == nil {
-		return log, turns, rebased
+		return log, appends
 	}
 	limit := int64(tapBytes)
 	if s.MemoryBytes > 0 {
 		limit = min(limit, s.MemoryBytes/32)
 	}
 	s.tap, s.shipping = continuous.NewTap(log, int(limit)), nil
-	if turns != nil {
-		turns = s.tap.Turns(turns)
+	switch {
+	case appends.Pipeline != nil: // it awaits the batches of turns, too
+		appends.Pipeline = s.tap.Pipeline(appends.Pipeline)
+	case appends.Turns != nil:
+		appends.Turns = s.tap.Turns(appends.Turns)
 	}
-	if rebased != nil {
-		rebased = s.tap.Rebased(rebased)
-	}
-	return s.tap, turns, rebased
+	return s.tap, appends
 }
 
 // Ship starts the continuous backup of the generation that was tapped last.

@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -88,6 +89,8 @@ type Config struct {
 	OnTurns func(eventlog.TurnFunc)
 	// OnRebase is the same for a database that can rebase batches.
 	OnRebase func(rebase.Func)
+	// OnPipeline is the same for a log that can take a batch before the one before it is durable.
+	OnPipeline func(pipeline.Log)
 
 	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
 	// origin of restored data, which cannot take over that origin's continuous backup without it.

@@ -75,6 +75,3 @@ type HostCheck struct {
 	Warnings   []string // hosts that are down or cannot be read
 	Unfinished bool     // some host has not had enough time to answer
 }
-
-// PublishDelay is how long Roster.Publish may wait for a moment at which it delays no write.
-const PublishDelay = 8 * time.Second

@@ -90,24 +90,3 @@ func TestOvertime(t *testing.T) {
 		})
 	}
 }
-
-func TestGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var g Gap
-		waits := func(when string, want time.Duration) {
-			began := time.Now()
-			g.Await(t.Context(), 4*s)
-			if time.Since(began) != want {
-				t.Errorf("%s: it waited %v, want %v", when, time.Since(began), want)
-			}
-		}
-		waits("no call", 0)
-		end := g.Begin()
-		waits("a commit hangs", 4*s)
-		time.AfterFunc(s, g.Open)
-		waits("another server commits", s)
-		time.AfterFunc(2*s, end)
-		waits("the call ends", 2*s)
-		waits("after the call", 0)
-	})
-}

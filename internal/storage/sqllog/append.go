@@ -40,6 +40,10 @@ type Append struct {
 	Hold        *Hold          // of the rebase, or of the turn that the append commits; nil for a plain append
 	Staged      []int64        // nil, or for each row the number of its staged value, or 0
 	Rebase      *Rebase        // nil if the head must be Base
+
+	Pipelined bool             // the caller awaits its durability, and that of Missed: see Pipeline
+	Missed    []eventlog.Batch // of other instances, which the caller gets with it
+	Flush     *Flush           // set by Conn.Append if the batch is provisional
 }
 
 func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
@@ -56,11 +60,16 @@ func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
 
 // Append implements eventlog.Log.
 func (l *Log) Append(ctx context.Context, batch *eventlog.Batch) error {
+	return l.append(ctx, batch, false)
+}
+
+func (l *Log) append(ctx context.Context, batch *eventlog.Batch, pipelined bool) error {
 	return l.write(ctx, func(ctx context.Context) error {
 		a, err := l.prepare(ctx, batch)
 		if err != nil {
 			return err
 		}
+		a.Pipelined = pipelined
 		if turnsWork := l.pace.Now().Held > 0; turnsWork && l.Others.Load() && l.exceedsBudget(a, nil) {
 			l.keepForStaging(a)
 			return errNoTurn // a slow upload would lose to any other write
@@ -88,7 +97,6 @@ func IsCommitter(ctx context.Context) bool { return ctx.Value(committerKey{}) !=
 
 // write runs fn, which appends, and reports its result.
 func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
-	defer l.Gap.Begin()()
 	ctx = asCommitter(ctx)
 	err := l.Ready(ctx)
 	if err == nil {
@@ -136,7 +144,7 @@ func (l *Log) compareAndAppend(ctx context.Context, a *Append) error {
 
 // prepare encodes a batch, which must be based on the head.
 func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, error) {
-	base := l.Seen().Seen
+	base := l.tip().Seen
 	if base.Position < batch.Base {
 		h, err := l.queryHead(ctx)
 		if err != nil {
@@ -236,7 +244,6 @@ func (l *Log) doubt() {
 func (l *Log) appended(a *Append, total int64) {
 	l.unsent.Store(nil)
 	l.mu.Lock()
-	l.seen.Learn(a.Place, true)
 	l.guard = a.Guard // a failover may have lowered it
 	if total == 0 && l.counted == a.Base.Position {
 		total = l.size.Appended.Load() + a.Bytes
@@ -246,7 +253,18 @@ func (l *Log) appended(a *Append, total int64) {
 		l.size.Appended.Store(total)
 	}
 	l.mu.Unlock()
-	l.Commits.Appended(a.Place.Position)
+	if a.Pipelined {
+		l.provisional.add(a.Missed, &provisionalBatch{place: a.Place, flush: a.Flush})
+	}
+	if a.Flush == nil {
+		l.flushed(a.Place)
+	}
+	if !a.Pipelined {
+		for i := range a.Missed {
+			l.delivered(sharedlog.PlaceOf(&a.Missed[i])) // for its revision
+		}
+		l.delivered(a.Place)
+	}
 }
 
 // Stale returns an eventlog.ErrStale.

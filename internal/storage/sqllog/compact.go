@@ -108,7 +108,6 @@ func (l *Log) reportLoop(ctx context.Context) {
 	var reported time.Time
 	var reportedSeq int64
 	l.KeepReporting(l.reportNow, func() {
-		l.Gap.Await(ctx, time.Until(reported.Add(absence-sharedlog.ReportInterval)))
 		defer l.lockPeriodic()()
 		defer l.endDeadSessions(ctx, heartbeat.ReaderLimit())
 		if err := l.sizeErr.Swap(nil); err != nil {

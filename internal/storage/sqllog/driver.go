@@ -8,7 +8,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
-	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -21,7 +20,6 @@ type Config struct {
 	Errors  Errors
 	Commits Commits
 	SQL     SQL
-	Gap     *patience.Gap // nil unless reports and claims commit without waiting
 
 	Database string // names the database in errors; contains no secret
 	Logger   *logrus.Entry
@@ -132,15 +130,15 @@ type Class struct {
 // Commits covers the differences in how databases commit and replicate.
 type Commits interface {
 	// Appended is called once a batch of this instance is durable. It must not block.
-	Appended(position eventlog.Position)
+	Appended()
 	// Refused explains an ErrRefused from the head that was read after it. It returns nil if
 	// a is in the log after all, a Retry to send a again with the head's guard, or the
 	// result of the Append.
 	Refused(ctx context.Context, a *Append, head Head) error
-	// AwaitDurable returns once a crash or failover cannot lose the provisional batch that Tail read.
-	AwaitDurable(ctx context.Context, batch sharedlog.Place) error
-	// ProveDurable is AwaitDurable for the head that Load read, provisional or not.
-	ProveDurable(ctx context.Context, head sharedlog.Place) error
+	// AwaitAnnouncement waits briefly for another instance to call a position durable, and reports whether one has.
+	AwaitAnnouncement(ctx context.Context, position eventlog.Position) bool
+	// ProveDurable returns once a crash or failover cannot lose a batch that was read, or a pipeline.ErrDropped if one has.
+	ProveDurable(ctx context.Context, batch sharedlog.Place) error
 }
 
 // Querier runs statements. It is for one goroutine at a time.
@@ -185,7 +183,7 @@ type Reader interface {
 // Writer changes the database.
 type Writer interface {
 	// Append commits a durably, or returns ErrRefused if the head is not a's base and guard.
-	// With a.Rebase, the head may be after the base.
+	// With a.Rebase, the head may be after the base. With a.Pipelined, it may return before a is durable, and set a.Flush.
 	// total is the number of bytes ever appended, or 0 if the database does not return it.
 	// Unless an error is Final, NotDone or ErrUnavailable, the outcome is unknown.
 	Append(ctx context.Context, a *Append) (total int64, err error)

@@ -16,8 +16,9 @@ type Head struct {
 	Epoch, Guard    int64
 	Appended, Freed int64 // bytes
 
-	Provisional bool // a crash or a failover may still lose it
-	Unsynced    bool // the server does not sync commits; for Commits.Refused
+	Provisional bool              // a crash or a failover may still lose it
+	Pending     eventlog.Position // how many of the newest batches no client can have seen yet
+	Unsynced    bool              // the server does not sync commits; for Commits.Refused
 }
 
 // ScanHead reads position, seq, revision, batch id, epoch, guard, appended and freed bytes
@@ -38,7 +39,7 @@ func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
 		*h, err = l.queryHead(context.Background())
 		return err
 	})
-	return h.Position, err
+	return h.Position - h.Pending, err
 }
 
 // Poll calls notify with the head until ctx ends or the log fails. interval returns the
@@ -57,7 +58,7 @@ func (l *Log) pollHead(ctx context.Context) (eventlog.Position, error) {
 	}
 	defer l.lockPeriodic()()
 	h, err := l.queryHead(periodic(ctx))
-	return h.Position, err
+	return h.Position - h.Pending, err
 }
 
 // queryHead reads the head and checks it for lost commits.
@@ -100,7 +101,7 @@ func (l *Log) observeHead(h Head) {
 	l.size.Freed.Store(h.Freed)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.polled = h.Position
+	l.polled = h.Position - h.Pending
 	if h.Position >= l.counted {
 		l.counted = h.Position
 		l.size.Appended.Store(h.Appended)

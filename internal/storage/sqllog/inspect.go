@@ -193,6 +193,9 @@ func (in *Inspector) savepoint(ctx context.Context, fn func() error) error {
 	return in.q.Exec(ctx, "RELEASE SAVEPOINT inspect")
 }
 
+// Ask runs a query of the driver on in. Its error does not abort the snapshot.
+func Ask(ctx context.Context, in *Inspector, sql string) Row { return in.queryRow(ctx, sql) }
+
 // queryRow runs a query in a savepoint.
 func (in *Inspector) queryRow(ctx context.Context, sql string, args ...any) Row {
 	return RowFunc(func(dest ...any) error {

@@ -49,7 +49,6 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: claim, Release: func(ctx context.Context) {
 		l.bestEffort(ctx, l.SQL.Release, l.Instance) // else the claim soon expires
 	}}
-	lead.Defer = l.Gap.Await
 	return lead.Run(ctx, run)
 }
 

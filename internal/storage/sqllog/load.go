@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -54,7 +55,9 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	}
 	l.observeHead(ld.head)
 	l.delivered(ld.Head)
-	if err := l.Commits.ProveDurable(ctx, ld.Head); err != nil {
+	if err := l.proveDurable(ctx, ld.Head); errors.Is(err, pipeline.ErrDropped) {
+		return eventlog.Head{}, l.Unavailable(err)
+	} else if err != nil {
 		return eventlog.Head{}, err
 	}
 	l.mu.Lock()

@@ -60,7 +60,7 @@ type Log struct {
 
 	Instance string       // identifies this Log among the instances
 	Others   atomic.Bool  // there are other instances
-	Rebased  atomic.Int64 // counts the batches that AppendRebased has moved
+	Rebased  atomic.Int64 // counts the batches that SendRebased has moved
 
 	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
 	readers, scans, scanStarts chan struct{}
@@ -82,14 +82,15 @@ type Log struct {
 	resigning  atomic.Bool               // see duty.Role
 	standsBack atomic.Pointer[time.Time] // until then
 
-	refused    atomic.Pointer[refusedConnection]
-	retried    atomic.Pointer[failedAttempt] // the latest one
-	failedRead atomic.Pointer[failedAttempt] // see noteRead
-	grace      *patience.Grace               // for the committer; nil if Config.Timeout was set
-	pace       *pace.Tracker
-	presence   presence
-	loadedName string // the name of the data; set by Load
-	tablesID   int64  // the result of SQL.TablesID; set by Load and Resume
+	refused     atomic.Pointer[refusedConnection]
+	retried     atomic.Pointer[failedAttempt] // the latest one
+	failedRead  atomic.Pointer[failedAttempt] // see noteRead
+	grace       *patience.Grace               // for the committer; nil if Config.Timeout was set
+	pace        *pace.Tracker
+	presence    presence
+	provisional provisional
+	loadedName  string // the name of the data; set by Load
+	tablesID    int64  // the result of SQL.TablesID; set by Load and Resume
 
 	mu      sync.Mutex
 	seen    sharedlog.Past    // mu

@@ -4,18 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/pace"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Tail implements eventlog.Log. It returns fewer batches than requested if they have
-// several megabytes.
+// several megabytes, or if only the first ones are known to be durable.
 func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, error) {
-	defer l.Gap.Begin()()
 	ctx = asCommitter(ctx)
 	if err := l.AcquireReader(ctx); err != nil {
 		return nil, err
@@ -25,10 +27,49 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 		l.reportJob(ctx, jobs.Write, err) // the store does not call Append until it knows the outcome
 		return nil, err
 	}
-	provisional := false
+	for {
+		batches, r, err := l.readTail(ctx, after, limit)
+		if err != nil || len(batches) == 0 {
+			return nil, l.unlessHidden(ctx, err)
+		}
+		if batches, err = l.keepDurable(ctx, batches, r); err != nil {
+			return nil, err
+		}
+		if len(batches) > 0 {
+			l.delivered(sharedlog.PlaceOf(&batches[len(batches)-1]))
+			return batches, nil
+		}
+	}
+}
+
+// keepDurable returns the first batches of r that are durable, and waits if there are none. If it returns none, they must be read again.
+func (l *Log) keepDurable(ctx context.Context, batches []eventlog.Batch, r reading) ([]eventlog.Batch, error) {
+	if durable := r.durablePart(batches); len(durable) > 0 {
+		return durable, nil
+	}
+	if l.Commits.AwaitAnnouncement(ctx, batches[0].Position()) {
+		return nil, nil // it may be about another batch at that position
+	}
+	newest := sharedlog.PlaceOf(&batches[len(batches)-1])
+	err := l.proveDurable(ctx, newest)
+	switch {
+	case errors.Is(err, pipeline.ErrDropped):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("confirm that batch %d is durable: %w", newest.Position, err)
+	case r.pages > 1:
+		return nil, nil
+	}
+	return batches, nil
+}
+
+// readTail reads batches that may be provisional.
+func (l *Log) readTail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, reading, error) {
+	r := reading{durable: l.Durable().Position}
 	t := sharedlog.Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
-	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, err error) {
-		p, provisional, err = l.TailPage(ctx, t)
+	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (*sharedlog.Page, error) {
+		p, provisional, err := l.TailPage(ctx, t)
+		r.add(p, provisional)
 		if err == nil {
 			err = l.checkContinuity(ctx, t, p)
 		}
@@ -37,33 +78,31 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 	if lost := new(sharedlog.LostError); errors.As(err, &lost) {
 		err = l.failIfLost(lost.Cause)
 	}
-	if err != nil || len(batches) == 0 {
-		return nil, l.unlessHidden(ctx, err)
-	}
-	newest := sharedlog.PlaceOf(&batches[len(batches)-1])
-	if provisional {
-		if err := l.Commits.AwaitDurable(ctx, newest); err != nil {
-			return nil, err
-		}
-	}
-	l.delivered(newest)
-	return batches, nil
+	return batches, r, err
 }
 
-// CommitAfter makes the visible batch p durable: a commit is durable only after all earlier
-// ones. It then reads again, because after a crash or a failover the server may lack p.
-func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
-	if err := l.Report(ctx, true); err != nil {
-		return err
+// reading knows which batches of some pages were durable before the first page was read. Others may have been dropped and replaced
+// between two pages.
+type reading struct {
+	durable eventlog.Position
+	pages   int
+}
+
+func (r *reading) add(p *sharedlog.Page, provisional bool) {
+	if r.pages++; r.pages > 1 || p == nil {
+		return
 	}
-	now, _, err := l.TailPage(ctx, &sharedlog.Tail{After: p.Position})
-	if err != nil {
-		return err
+	r.durable = max(r.durable, p.Durable)
+	if !provisional {
+		r.durable = math.MaxInt64
 	}
-	if now.Head < p.Position || (&sharedlog.Past{Given: p}).Other(now.Previous, now.Epoch) != nil {
-		return fmt.Errorf("%w: a crash or a failover has lost batch %d", l.ErrUnavailable, p.Position)
+}
+
+func (r *reading) durablePart(batches []eventlog.Batch) []eventlog.Batch {
+	if i := slices.IndexFunc(batches, func(b eventlog.Batch) bool { return b.Position() > r.durable }); i >= 0 {
+		return batches[:i]
 	}
-	return nil
+	return batches
 }
 
 // TailPage is Conn.Tail with retries.
@@ -107,7 +146,7 @@ func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any)
 	var r eventlog.Row
 	rows, bytes := min(t.Rows(), int(t.bytes/RowOverhead)), min(int64(t.bytes), eventlog.ReadBytes)
 	err = q.Each(ctx, sql, []any{int64(t.After), from, rows, t.strict, bytes}, []any{
-		&p.Head, &p.Newest, &p.Epoch, &p.Guard, &p.Floor, &p.Previous, &provisional, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
+		&p.Head, &p.Newest, &p.Epoch, &p.Guard, &p.Floor, &p.Previous, &provisional, &p.Durable, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
 	}, func() error {
 		if seq != nil {
 			r.Seq = *seq

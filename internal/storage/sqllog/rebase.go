@@ -24,10 +24,11 @@ type Rebase struct {
 // errNotRebased leaves everything unusual to a turn, or to Tail and Append.
 var errNotRebased = fmt.Errorf("%w: the batch cannot be rebased", eventlog.ErrStale)
 
-// AppendRebased is a rebase.Func, for drivers whose Conn.Append supports Append.Rebase.
-func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms rebase.Terms) (stored []eventlog.Batch, err error) {
+// SendRebased is a rebase.Func, for drivers whose Conn.Append supports Append.Rebase.
+func (p Pipeline) SendRebased(ctx context.Context, batch *eventlog.Batch, terms rebase.Terms) (stored []eventlog.Batch, err error) {
+	l := p.log
 	err = l.write(ctx, func(ctx context.Context) error {
-		past := l.Seen()
+		past := l.tip()
 		a, err := l.prepareAt(batch, past.Given)
 		if err != nil {
 			return err
@@ -42,7 +43,7 @@ func (l *Log) AppendRebased(ctx context.Context, batch *eventlog.Batch, terms re
 			return errNotRebased
 		}
 		l.pace.Rest(ctx)
-		a.Hold = &Hold{Began: time.Now(), Sent: a.Bytes}
+		a.Hold, a.Pipelined = &Hold{Began: time.Now(), Sent: a.Bytes}, true
 		total, err := l.send(ctx, a)
 		l.noteHold(a.Hold, err)
 		if err != nil {
@@ -69,7 +70,7 @@ func (l *Log) concludeRebase(batch *eventlog.Batch, a *Append, total int64) ([]e
 		}
 	}
 	moved := rebase.Move(batch, len(missed.Batches), len(rows))
-	a.Place = sharedlog.PlaceOf(&moved)
+	a.Place, a.Missed = sharedlog.PlaceOf(&moved), missed.Batches
 	l.presence.confirm()
 	l.appended(a, total)
 	if len(rows) > 0 {

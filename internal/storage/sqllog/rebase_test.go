@@ -1,6 +1,7 @@
 package sqllog_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -17,19 +19,44 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// loadRebasing is load for PostgreSQL, and opens the log as a server does.
+// pipelined is a log that was opened as a server does.
+type pipelined struct {
+	driver.Log
+	pipe    pipeline.Log
+	turn    eventlog.TurnFunc
+	rebased rebase.Func
+}
+
+// loadRebasing is load for PostgreSQL. appendRebased waits until its batches are durable.
 func (d database) loadRebasing(t *testing.T, url string) (log driver.Log, appendRebased rebase.Func) {
 	t.Helper()
-	backend, err := postgres.Place(url).Open(t.Context(), &driver.Config{Logger: sharedtest.Quiet(), OnRebase: func(f rebase.Func) { appendRebased = f }}, nil)
+	p := d.loadPipelined(t, url)
+	return p.Log, func(ctx context.Context, batch *eventlog.Batch, terms rebase.Terms) ([]eventlog.Batch, error) {
+		stored, err := p.rebased(ctx, batch, terms)
+		for i := 0; i < len(stored) && err == nil; i++ {
+			err = p.pipe.Await(ctx, &stored[i])
+		}
+		return stored, err
+	}
+}
+
+func (d database) loadPipelined(t *testing.T, url string) (p pipelined) {
+	t.Helper()
+	backend, err := postgres.Place(url).Open(t.Context(), &driver.Config{
+		Logger:     sharedtest.Quiet(),
+		OnPipeline: func(pipe pipeline.Log) { p.pipe = pipe },
+		OnTurns:    func(f eventlog.TurnFunc) { p.turn = f },
+		OnRebase:   func(f rebase.Func) { p.rebased = f },
+	}, nil)
 	testaid.Must(t, err)
 	patient, err := d.open(url, sharedtest.Quiet()) // for its timeout
 	testaid.Must(t, err)
 	testaid.Must(t, patient.Close())
-	log, err = backend.Open(t.Context(), patient.(driver.Log))
+	p.Log, err = backend.Open(t.Context(), patient.(driver.Log))
 	testaid.Must(t, err)
-	t.Cleanup(func() { _ = log.Close() })
-	sharedtest.Load(t, log)
-	return log, appendRebased
+	t.Cleanup(func() { _ = p.Close() })
+	sharedtest.Load(t, p.Log)
+	return p
 }
 
 // putsAt returns a batch that creates keys after head.

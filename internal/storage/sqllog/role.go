@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/lessor/duty"
-	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 var _ duty.Instance = roster{}
@@ -26,7 +25,6 @@ func (r roster) Post(ctx context.Context, n duty.Note) error {
 	if err != nil || !r.log.Others.Load() {
 		return err
 	}
-	r.log.Gap.Await(ctx, driver.PublishDelay/2)
 	return r.with(ctx, func(c Conn) error { return c.Exec(ctx, r.sql.Put, notePrefix+r.log.Instance, note) })
 }
 

@@ -58,7 +58,6 @@ func (r roster) with(ctx context.Context, fn func(Conn) error) error {
 func (r roster) lacksTable(err error) bool { return err != nil && r.log.Errors.Class(err).NoTables }
 
 func (r roster) Publish(ctx context.Context, facts []byte) error {
-	r.log.Gap.Await(ctx, driver.PublishDelay)
 	return r.with(ctx, func(c Conn) error {
 		err := c.Exec(ctx, r.sql.Prune)
 		if r.lacksTable(err) {

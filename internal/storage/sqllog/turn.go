@@ -40,8 +40,9 @@ func (l *Log) noteHold(h *Hold, err error) {
 
 // turn is one call of AppendInTurn.
 type turn struct {
-	after eventlog.Position
-	build func([]eventlog.Batch) (*eventlog.Batch, error)
+	after     eventlog.Position
+	build     func([]eventlog.Batch) (*eventlog.Batch, error)
+	pipelined bool
 
 	hold   *Hold
 	staged map[string]int // the result of stage
@@ -60,7 +61,10 @@ type turn struct {
 
 // AppendInTurn is an eventlog.TurnFunc.
 func (l *Log) AppendInTurn(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error {
-	t := &turn{after: after, build: build}
+	return l.takeTurn(ctx, &turn{after: after, build: build})
+}
+
+func (l *Log) takeTurn(ctx context.Context, t *turn) error {
 	return l.write(ctx, func(ctx context.Context) error {
 		var result error
 		timeout := l.Timeout
@@ -122,7 +126,7 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 
 // prepareTurn makes the transfers that would take too long under the lock. On a healthy link there are none.
 func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
-	t.hold, t.past = &Hold{Silence: TurnSilence}, l.Seen()
+	t.hold, t.past = &Hold{Silence: TurnSilence}, l.tip()
 	t.missed, t.head = nil, t.past.Seen
 	wasCut := l.pace.Now().WasCut // if a download was the cause, this one measures it
 	if wasCut {
@@ -132,10 +136,18 @@ func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
 	if err != nil || t.staged == nil && !wasCut {
 		return err
 	}
+	r := reading{durable: l.Durable().Position}
 	_, err = l.readMore(ctx, t, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
-		p, _, err := l.readUnlocked(ctx, c, tail)
+		p, provisional, err := l.readUnlocked(ctx, c, tail)
+		r.add(p, provisional)
 		return p, err
 	})
+	if r.pages > 1 { // a pooler may hide a crash between them
+		t.missed, t.head = r.durablePart(t.missed), t.past.Seen
+		if len(t.missed) > 0 {
+			t.head = sharedlog.PlaceOf(&t.missed[len(t.missed)-1])
+		}
+	}
 	return err
 }
 
@@ -154,6 +166,7 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 		return err
 	}
 	t.encoded, a.Hold, a.Guard = a, t.hold, max(a.Guard, t.guard)
+	a.Pipelined, a.Missed = t.pipelined, t.missed
 	if l.exceedsBudget(a, t.staged) {
 		return errNoTurn
 	}
@@ -234,7 +247,6 @@ func (l *Log) readMore(ctx context.Context, t *turn, read pageFunc) (bool, error
 func (l *Log) concludeAppend(ctx context.Context, t *turn, err error) error {
 	switch {
 	case err == nil:
-		l.delivered(t.head) // for its revision
 		l.appended(t.encoded, t.total)
 		return nil
 	case errors.Is(err, eventlog.ErrRejected):
@@ -254,8 +266,15 @@ func (l *Log) concludeFence(ctx context.Context, t *turn) error {
 	if len(t.missed) == 0 {
 		return nil
 	}
-	if t.provisional {
-		if err := l.Commits.AwaitDurable(ctx, t.head); err != nil {
+	if t.pipelined {
+		l.provisional.add(t.missed, nil)
+		if !t.provisional {
+			l.LearnDurable(t.head)
+		}
+		return nil
+	}
+	if t.provisional && l.Durable().ID != t.head.ID {
+		if err := l.proveDurable(ctx, t.head); err != nil {
 			return err
 		}
 	}

@@ -113,11 +113,9 @@ func (e *uncommittedError) Unwrap() error { return e.error }
 // has written its redo log.
 type commits struct{ l *Log }
 
-func (commits) Appended(eventlog.Position) {}
+func (commits) Appended() {}
 
-func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
-	return c.l.core.CommitAfter(ctx, p)
-}
+func (commits) AwaitAnnouncement(context.Context, eventlog.Position) bool { return false }
 
 func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
 	return c.l.core.CommitAfter(ctx, p)

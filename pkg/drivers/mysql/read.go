@@ -46,7 +46,7 @@ var (
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
 	selectTail = "SELECT h.position, h.newest, h.epoch, h.fence, k.floor," +
-		" (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0," +
+		" (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0, 0," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
 		" LEFT JOIN " + fmt.Sprintf(pageOf, "seq >= ? ORDER BY seq LIMIT ?") + " q ON q.preceding + IF(?, q.bytes, 0) < ?" +

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -73,9 +74,12 @@ func (c conn) appendAtBase(ctx context.Context, a *sqllog.Append) (total *int64,
 	if a.Staged != nil {
 		query, args = appendStaged, append(args, a.Staged)
 	}
-	if a.Hold != nil {
-		err = c.queryRowAndCommit(ctx, a.Hold, query, args...).Scan(&total, nil, &a.Hold.Done)
-	} else {
+	switch {
+	case a.Hold != nil:
+		err = c.queryRowAndCommit(ctx, a, query, args...).Scan(&total, nil, &a.Hold.Done)
+	case c.skipsWait(a):
+		err = c.queryRowAndCommit(ctx, a, query, args...).Scan(&total, nil, nil)
+	default:
 		err = c.QueryRow(ctx, query, args...).Scan(&total, nil, nil)
 	}
 	if err == nil && total != nil && *total < 0 {
@@ -94,6 +98,9 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 		total, err = send(ctx, a)
 		return err
 	})
+	if err != nil || total == nil {
+		c.abortAppend(ctx, a)
+	}
 	switch {
 	case isCode(err, codeSerializationFailure):
 		return 0, fmt.Errorf("%w: %w", eventlog.ErrStale, err)
@@ -109,6 +116,17 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	return *total, nil
 }
 
+// abortAppend readies the connection for other statements after an append that has failed or was refused.
+func (c conn) abortAppend(ctx context.Context, a *sqllog.Append) {
+	if s := sessionOf(c.pg); s.flush != nil {
+		stop := context.AfterFunc(ctx, s.flush.Cancel)
+		s.flush.end()
+		stop()
+		s.flush, a.Flush = nil, nil
+	}
+	c.AbortTurn(ctx, cmp.Or(a.Hold, new(sqllog.Hold)))
+}
+
 func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
 	columns := []string{"seq", "position", "revision", "batch", "header", "key", "value"}
 	_, err := c.pg.CopyFrom(ctx, pgx.Identifier{c.l.set.schema, "log"}, columns, pgx.CopyFromSlice(len(a.Rows), func(i int) ([]any, error) {
@@ -121,10 +139,7 @@ func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {
 // commits implements sqllog.Commits.
 type commits struct{ l *Log }
 
-func (c commits) Appended(position eventlog.Position) {
-	c.l.learnDurable(position)
-	c.l.announce(1)
-}
+func (c commits) Appended() { c.l.announce(1) }
 
 func (commits) Refused(_ context.Context, a *sqllog.Append, h sqllog.Head) error {
 	if h.Position != a.Base.Position || h.Guard == a.Guard {

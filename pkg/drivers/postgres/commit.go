@@ -20,7 +20,7 @@ import (
 // Therefore no cancel request is sent for an Append, and the outcome of a commit with a
 // warning is unknown. Readers cannot trust what they see either: Tail and Load return
 // only batches that are known to be durable. The instance that appended a batch announces
-// that it is durable (see notify.go). Without an announcement, the reader makes a
+// that it is durable (notify.go, marker.go). Without an announcement, the reader makes a
 // commit of its own: once the standby has that commit, it has everything before it.
 
 const (
@@ -92,59 +92,23 @@ func commitAppend(c *pgx.Conn, fn func() error) error {
 	return err
 }
 
-// learnDurable notes that the log is durable up to position.
-func (l *Log) learnDurable(position eventlog.Position) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if position > l.durable {
-		l.durable = position
-		close(l.moreDurable)
-		l.moreDurable = make(chan struct{})
+func (c commits) AwaitAnnouncement(ctx context.Context, position eventlog.Position) bool {
+	l := c.l
+	if !l.listening.Load() && !l.sharesFsyncs() {
+		return l.core.AwaitDurable(position, 0)
 	}
-}
-
-// isDurable reports whether the log is known to be durable up to position.
-func (l *Log) isDurable(position eventlog.Position) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.durable >= position
-}
-
-// waitDurable waits for a short time for the announcement that the log is durable up to
-// position.
-func (l *Log) waitDurable(position eventlog.Position) bool {
-	late := time.After(notifyTimeout)
-	for {
-		l.mu.Lock()
-		durable, more := l.durable >= position, l.moreDurable
-		l.mu.Unlock()
-		if durable || !l.listening.Load() {
-			return durable
-		}
-		select {
-		case <-more:
-		case <-late:
-			return false
-		}
+	if l.core.AwaitDurable(position, notifyTimeout) {
+		return true
 	}
-}
-
-func (c commits) AwaitDurable(ctx context.Context, p sharedlog.Place) error {
-	if c.l.waitDurable(p.Position) {
-		return nil
-	}
-	if err := c.ProveDurable(ctx, p); err != nil {
-		return fmt.Errorf("confirm that batch %d is durable: %w", p.Position, err)
-	}
-	return nil
+	_, err := l.core.Head(ctx) // it reads the marker
+	return err == nil && l.core.AwaitDurable(position, 0)
 }
 
 func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
 	if err := c.l.core.CommitAfter(ctx, p); err != nil {
 		return err
 	}
-	c.l.learnDurable(p.Position)
-	return nil
+	return c.l.try(ctx, func(ctx context.Context, pg *pgx.Conn) error { return conn{pg, c.l}.raiseMarker(ctx, p) })
 }
 
 // suspectStandby adds the usual cause to the error of a commit that has timed out.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
@@ -31,14 +32,16 @@ const (
 		RETURNING freed`
 
 	// reportReader also deletes the rows of instances that ended long ago, and counts the
-	// other instances.
+	// other instances. One that does not know provisional batches deletes the marker: see marker.go.
 	reportReader = `WITH gone AS (
 			DELETE FROM keelson.reader WHERE instance <> $1 AND at < now() - interval '1 hour'
+				AND (instance <> '` + mark + `' OR left($1, 1) <> '` + mark + `')
 		), reported AS (
 			INSERT INTO keelson.reader (instance, seq, at) VALUES ($1, $2, now())
 			ON CONFLICT (instance) DO UPDATE SET seq = excluded.seq, at = excluded.at
 		)
-		SELECT count(*), CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
+		SELECT count(*), ` + olderServers + `, (SELECT seq FROM keelson.reader WHERE instance = '` + mark + `'),
+			CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
 		FROM keelson.reader WHERE instance <> $1 AND at > now() - $3 * interval '1 second'`
 
 	deleteReader = "DELETE FROM keelson.reader WHERE instance = $1 RETURNING " + unawaited
@@ -71,11 +74,20 @@ func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error)
 }
 
 func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {
+	var older bool
+	var marked *eventlog.Position
 	err = commit(c.pg, func() error {
-		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, nil)
+		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, &older, &marked, nil)
 	})
 	if durable && errors.Is(err, context.DeadlineExceeded) {
 		err = suspectStandby(err)
+	}
+	if err != nil {
+		return 0, err
+	}
+	c.l.noteOlderServers(older)
+	if known := c.l.core.Durable(); !older && !durable && known.Position > 0 && (marked == nil || *marked < known.Position) {
+		err = c.raiseMarker(ctx, known)
 	}
 	return others, err
 }

@@ -29,7 +29,7 @@ func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 		if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
 			l.set.proxied.Store(true)
 		}
-		if err != nil {
+		if err != nil || sessionOf(c).flush != nil {
 			return err
 		}
 		return checkIdle(c)
@@ -73,10 +73,16 @@ func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) err
 			if err := c.Exec(ctx, setPatience(heartbeat.Limit())); err != nil {
 				return err
 			}
-			var head eventlog.Position
+			var head, unseen eventlog.Position
 			if err := c.QueryRow(ctx, lockKept).Scan(&head); err != nil {
 				return err
 			}
+			if p.l.flushes { // a server deletes only what it has shown
+				if err := c.QueryRow(ctx, selectPending, pendingLock(p.l.set.schema)).Scan(&head, &unseen); err != nil {
+					return err
+				}
+			}
+			head -= unseen
 			return sqllog.WhileAlive(ctx, c, func() error { return fn(head) })
 		})
 	})

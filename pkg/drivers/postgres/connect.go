@@ -64,6 +64,9 @@ type session struct {
 	prepares     bool // it keeps prepared statements; see proxy.go
 	check        sqllog.SettingsCheck
 	warning      string // the server's last one
+	flush        *flush // nil unless one is in flight
+
+	described map[string]*pgconn.StatementDescription // the statements of pipelined appends
 
 	// appending stops pgx from sending a cancel request. pgx sends one for every
 	// statement that it gives up.
@@ -80,7 +83,7 @@ var errNoCancel = errors.New("an append is not cancelled")
 
 // addSession gives the connection that c makes a session.
 func (s *settings) addSession(c *pgx.ConnConfig) {
-	own, dial := &session{opened: time.Now()}, c.DialFunc
+	own, dial := &session{opened: time.Now(), described: map[string]*pgconn.StatementDescription{}}, c.DialFunc
 	c.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if own.appending.Load() { // it is connected already, so this is a cancel request
 			return nil, errNoCancel

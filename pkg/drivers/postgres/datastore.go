@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -65,8 +66,9 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
 			return l.core.ClusterID(ctx, initial)
 		},
-		Turns:      func(l *Log) eventlog.TurnFunc { return l.AppendInTurn },
-		Rebase:     func(l *Log) rebase.Func { return l.core.AppendRebased },
+		Turns:      func(l *Log) eventlog.TurnFunc { return l.pipeline().SendInTurn },
+		Rebase:     func(l *Log) rebase.Func { return l.pipeline().SendRebased },
+		Pipeline:   func(l *Log) pipeline.Log { return l.pipeline() },
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil

@@ -61,6 +61,8 @@ const (
 	codeDeadlock             = "40P01"
 	codeLockNotAvailable     = "55P03"
 	codeNoPrivilege          = "42501"
+	codeNoFunction           = "42883"
+	codeNotSupported         = "0A000"
 	codeNoTable              = "42P01"
 	codeNoColumn             = "42703"
 	codeTypeMismatch         = "42804"
@@ -166,6 +168,9 @@ func isFinal(err error) bool {
 // these, too): the commit may be written already, and only its report is missing. Nor does
 // an internal error prove it: Pgpool sends one when it loses the server, even after a commit.
 func notDone(err error) bool {
+	if errors.Is(err, errNotSent) {
+		return true
+	}
 	if e := serverError(err); e != nil {
 		severity := e.SeverityUnlocalized
 		if severity == "" {

@@ -68,12 +68,3 @@ func (l *Log) Deallocate(ctx context.Context) (prepared bool, err error) {
 
 // Disconnect closes the connections of the pool.
 func (l *Log) Disconnect() { l.pool.Reset() }
-
-// AwaitGap waits like housekeeping while this instance queues for its turn.
-func (l *Log) AwaitGap(ctx context.Context) {
-	defer l.core.Gap.Begin()()
-	l.core.Gap.Await(ctx, time.Hour)
-}
-
-// PolledGap is how long a commit must take for a poll to report its end.
-const PolledGap = polledGap

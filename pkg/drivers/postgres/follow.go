@@ -27,10 +27,6 @@ const (
 	// the other instance may be unable to announce.
 	fastPollPeriod = 10 * time.Second
 
-	// Without notifications, a poll tells housekeeping that a commit has ended, if that took polledGap.
-	// After a quicker one, the next commit has begun before the poll notices.
-	polledGap = time.Second
-
 	probeTimeout  = 2 * time.Second  // how long a probe may take to come back
 	probeBackoff  = time.Minute      // the pause after a probe that did not come back
 	reconnectWait = time.Second      // the pause after a lost connection
@@ -52,15 +48,8 @@ func (l *Log) Follow(ctx context.Context, notify func(eventlog.Position)) error 
 	background.Go(func() { jobs.Do(jobs.Connections, keepWarm) })
 	var before, looked eventlog.Position
 	var unheard time.Time // when the newest batch was found that nobody had announced
-	var moved time.Time   // when the head was last found to have moved
 	return l.core.Poll(ctx, notify, func(head eventlog.Position) time.Duration {
-		if head > before {
-			if !l.listening.Load() && time.Since(moved) > polledGap {
-				l.core.Gap.Open()
-			}
-			moved = time.Now()
-		}
-		if before > looked && !l.isDurable(before) { // there was time to announce it
+		if before > looked && l.core.Durable().Position < before { // there was time to announce it
 			unheard = time.Now()
 		}
 		looked, before = before, head

@@ -5,15 +5,22 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
-	selectHead = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, current_setting('transaction_read_only'),
-			` + replicated + `
-		FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1`
+	headColumns = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, current_setting('transaction_read_only'), `
+	fromHead    = " FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1"
 
-	updateGuard = "UPDATE keelson.head SET fence = fence + 1 WHERE id = 1 RETURNING fence, position, " + awaited
+	// selectHead says whether commits wait for a standby, which may lack this head.
+	selectHead = headColumns + replicated + fromHead
+
+	// selectMarkedHead also has the position of the marker and the id of its batch.
+	selectMarkedHead = headColumns + pending + ", coalesce(" + markedAt + ", 0), " +
+		"(SELECT substring(batch FOR 16) FROM keelson.log WHERE position = " + markedAt + " AND batch IS NOT NULL)" + fromHead
+
+	updateGuard = "UPDATE keelson.head SET fence = fence + 1 WHERE id = 1 RETURNING fence, " + awaited
 
 	lockHead    = "SELECT position, seq, revision, epoch, batch, bytes FROM keelson.head WHERE id = 1 FOR UPDATE"
 	updateEpoch = `UPDATE keelson.head
@@ -26,10 +33,17 @@ const (
 // errReadOnly is the error of a standby, or of a primary that became one.
 var errReadOnly = errors.New("the database is read-only")
 
-func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
+func (c conn) Head(ctx context.Context) (h sqllog.Head, err error) {
 	var readOnly string
-	var replicated bool // commits wait for a standby, which may lack this head
-	h, err := sqllog.ScanHead(c.QueryRow(ctx, selectHead), &readOnly, &replicated)
+	var unseen eventlog.Position
+	var marked sharedlog.Place
+	var id []byte
+	provisional, durable := true, c.l.core.Durable().Position // before the query: a crash may replace the head
+	if c.l.flushes {
+		h, err = sqllog.ScanHead(c.QueryRow(ctx, selectMarkedHead, pendingLock(c.l.set.schema)), &readOnly, &unseen, &marked.Position, &id)
+	} else {
+		h, err = sqllog.ScanHead(c.QueryRow(ctx, selectHead), &readOnly, &provisional)
+	}
 	if err != nil {
 		return h, err
 	}
@@ -37,17 +51,16 @@ func (c conn) Head(ctx context.Context) (sqllog.Head, error) {
 		c.l.pool.Reset()
 		return h, errReadOnly
 	}
-	h.Provisional = replicated && !c.l.isDurable(h.Position)
+	if copy(marked.ID[:], id) > 0 && h.Epoch == c.l.core.Seen().Epoch {
+		c.l.core.LearnDurable(marked)
+	}
+	h.Provisional, h.Pending = provisional && h.Position > max(durable, marked.Position), unseen
 	return h, nil
 }
 
 func (c conn) RaiseGuard(ctx context.Context) (guard int64, err error) {
-	var position eventlog.Position
-	err = commit(c.pg, func() error { return c.QueryRow(ctx, updateGuard).Scan(&guard, &position, nil) })
-	if err == nil {
-		c.l.learnDurable(position)
-		c.l.announce(0)
-	} else if errors.Is(err, context.DeadlineExceeded) {
+	err = commit(c.pg, func() error { return c.QueryRow(ctx, updateGuard).Scan(&guard, nil) })
+	if errors.Is(err, context.DeadlineExceeded) {
 		err = suspectStandby(err)
 	}
 	return guard, err

@@ -96,5 +96,6 @@ func OpenReadOnly(ctx context.Context, url string) (*sharedlog.ReadOnly, error) 
 	if err != nil {
 		return nil, err
 	}
+	in.flushSnapshot(ctx)
 	return &sharedlog.ReadOnly{Reads: in}, nil
 }

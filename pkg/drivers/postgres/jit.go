@@ -34,22 +34,23 @@ func (c conn) needsBatch(query string, args []any) bool {
 }
 
 // send runs the statements of one transaction, or of a part of it, in one round trip.
-func (c conn) send(ctx context.Context, batch *pgx.Batch) error {
-	first := slices.IndexFunc(batch.QueuedQueries, func(q *pgx.QueuedQuery) bool { return c.needsBatch(q.SQL, q.Arguments) })
-	if first >= 0 {
-		batch.QueuedQueries = slices.Insert(batch.QueuedQueries, first, &pgx.QueuedQuery{SQL: turnOffJIT})
+func (c conn) send(ctx context.Context, steps ...step) error {
+	return c.pg.SendBatch(ctx, batchOf(c.avoidJIT(steps))).Close()
+}
+
+func (c conn) avoidJIT(steps []step) []step {
+	if first := slices.IndexFunc(steps, func(s step) bool { return c.needsBatch(s.sql, s.args) }); first >= 0 {
+		return slices.Insert(steps, first, step{sql: turnOffJIT})
 	}
-	return c.pg.SendBatch(ctx, batch).Close()
+	return steps
 }
 
 // sendOne is send for one statement, whose rows read gets.
 func (c conn) sendOne(ctx context.Context, query string, args []any, read func(pgx.Rows) error) (readErr error) {
-	var batch pgx.Batch
-	batch.Queue(c.l.qualify(query), args...).Query(func(rows pgx.Rows) error {
+	err := c.send(ctx, step{c.l.qualify(query), args, func(rows pgx.Rows) error {
 		readErr = read(rows)
 		rows.Close()
 		return rows.Err() // not readErr: after any error, pgx spends a round trip to describe the statements again
-	})
-	err := c.send(ctx, &batch)
+	}})
 	return cmp.Or(err, readErr)
 }

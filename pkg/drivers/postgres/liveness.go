@@ -113,9 +113,7 @@ func (l *Log) warnOfHiddenBlockers(rows pgx.Rows) error {
 // warnOfDeadSessions names the sessions that query, an endDeadSessions, was not allowed to end.
 // Even pg_signal_backend does not cover those of a superuser.
 func (l *Log) warnOfDeadSessions(ctx context.Context, c *pgx.Conn, query string) {
-	var batch pgx.Batch
-	batch.Queue(resumeLogin)
-	batch.Queue(strings.Replace(query, "pg_terminate_backend(a.pid)", "a.usename::text", 1)).Query(func(rows pgx.Rows) error {
+	find := step{sql: strings.Replace(query, "pg_terminate_backend(a.pid)", "a.usename::text", 1), read: func(rows pgx.Rows) error {
 		var pid int64
 		var role string
 		_, err := pgx.ForEachRow(rows, []any{&pid, &role}, func() error {
@@ -124,8 +122,8 @@ func (l *Log) warnOfDeadSessions(ctx context.Context, c *pgx.Conn, query string)
 			return nil
 		})
 		return err
-	})
-	_ = conn{c, l}.send(ctx, &batch) // the caller reports the refusal
+	}}
+	_ = conn{c, l}.send(ctx, step{sql: resumeLogin}, find) // the caller reports the refusal
 }
 
 func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
@@ -137,18 +135,16 @@ func (p pool) EndDeadSessions(ctx context.Context) (pids []int64, err error) {
 		if isCockroach(c) {
 			return nil
 		}
-		var batch pgx.Batch // one transaction
-		batch.Queue(resumeLogin)
-		batch.Queue(query).Query(func(rows pgx.Rows) error {
+		end := step{sql: query, read: func(rows pgx.Rows) error {
 			var pid int64
 			_, err := pgx.ForEachRow(rows, []any{&pid, nil}, func() error {
 				pids = append(pids, pid)
 				return nil
 			})
 			return err
-		})
-		batch.Queue(fmt.Sprintf(selectHiddenBlockers, schema, heartbeat.Limit().Milliseconds()/4)).Query(p.l.warnOfHiddenBlockers)
-		err := conn{c, p.l}.send(ctx, &batch)
+		}}
+		warn := step{sql: fmt.Sprintf(selectHiddenBlockers, schema, heartbeat.Limit().Milliseconds()/4), read: p.l.warnOfHiddenBlockers}
+		err := conn{c, p.l}.send(ctx, step{sql: resumeLogin}, end, warn) // one transaction
 		if isCode(err, codeNoPrivilege) {
 			p.l.warnOfDeadSessions(ctx, c, query)
 		}

@@ -19,6 +19,7 @@ type Stats struct {
 	Unnotified            int64 // appends that were not announced, because the database refused the notification
 	Rebased               int64 // batches that were appended after unread ones, without a turn
 	Listening             bool  // notifications arrive
+	SharesFsyncs          bool  // appends commit without holding the lock through their fsync
 	Lessor                bool  // this instance expires leases
 }
 
@@ -33,6 +34,7 @@ func (l *Log) Stats() Stats {
 		MaxConns: int(s.MaxConns()), Conns: int(s.TotalConns()), Used: used,
 		Opened: s.NewConnsCount(), Acquires: acquires, Waits: s.EmptyAcquireCount(), WaitTime: s.EmptyAcquireWaitTime(),
 		Unnotified: missed, Rebased: l.core.Rebased.Load(), Listening: l.listening.Load(), Lessor: l.Leading(),
+		SharesFsyncs: l.sharesFsyncs(),
 	}
 }
 
@@ -47,5 +49,7 @@ func metrics(stats func() Stats) []prometheus.Collector {
 		m.Func("unnotified_appends_total", "Batches of writes that were not announced to other instances, because the database refused the notification.", func() float64 { return float64(stats().Unnotified) }),
 		m.Func("rebased_appends_total", "Batches of writes that the database accepted although other instances had written meanwhile.", func() float64 { return float64(stats().Rebased) }),
 		m.Bool("listening", "Whether this instance receives notifications of other instances' writes. Without notifications, it polls more often.", func() bool { return stats().Listening }),
+		m.Bool("shares_fsyncs", "Whether commits share their fsync. They do not while a server of an older release uses the database.",
+			func() bool { return stats().SharesFsyncs }),
 	)
 }

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"strconv"
 	"strings"
@@ -10,12 +11,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // PostgreSQL commits transactions with a NOTIFY one at a time, on the whole server, and
 // each commit may wait for a standby. So keelson announces a batch after its commit, in
-// another transaction, which writes nothing and waits for nothing. One notification
+// another transaction, which raises the marker and waits for nothing. One notification
 // covers all batches before it. It is sent only if there are other instances. They also
 // poll, so a lost notification only delays them.
 
@@ -78,18 +80,26 @@ func (l *Log) sendAnnouncements() {
 		batches := a.batches
 		a.due, a.batches = false, 0
 		a.mu.Unlock()
-		epoch := l.core.Seen().Epoch
-		l.mu.Lock()
-		// The log is durable up to there, in this epoch. Older versions name no epoch.
-		payload := fmt.Sprintf("%d %s %d", l.durable, l.core.Instance, epoch)
-		l.mu.Unlock()
-		err := l.sendNotification(payload)
-		l.announced(batches, err)
+		l.announced(batches, l.sendAnnouncement())
 		select {
 		case <-time.After(notifyInterval):
 		case <-l.Done():
 		}
 	}
+}
+
+// sendAnnouncement says up to which batch the log is durable, in which epoch. Older releases omit the later fields.
+func (l *Log) sendAnnouncement() error {
+	p := l.core.Durable()
+	payload := fmt.Sprintf("%d %s %d %x", p.Position, l.core.Instance, l.core.Seen().Epoch, p.ID)
+	if !l.sharesFsyncs() {
+		return l.sendNotification(payload)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)
+	defer cancel()
+	return l.with(ctx, func(c *pgx.Conn) error {
+		return conn{c, l}.Exec(ctx, raiseMarker+", pg_notify($3, $4)", int64(p.Position), p.HeadID(), l.set.channel, payload)
+	})
 }
 
 func (l *Log) sendNotification(payload string) error {
@@ -146,12 +156,16 @@ func (l *Log) handleNotification(payload string) (eventlog.Position, bool) {
 	if len(fields) < 2 || fields[1] == l.core.Instance {
 		return 0, false
 	}
-	l.core.Gap.Open()
 	number, err := strconv.ParseInt(fields[0], 10, 64)
 	position := eventlog.Position(number)
 	epoch := strconv.FormatInt(l.core.Seen().Epoch, 10)
 	if err == nil && len(fields) > 2 && fields[2] == epoch {
-		l.learnDurable(position)
+		durable := sharedlog.Place{Position: position}
+		if len(fields) > 3 {
+			id, _ := hex.DecodeString(fields[3]) // without it, the announcement confirms no provisional batch
+			copy(durable.ID[:], id)
+		}
+		l.core.LearnDurable(durable)
 	}
 	return position, err == nil
 }

@@ -34,6 +34,7 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if err != nil {
 		return nil, err
 	}
+	in.flushSnapshot(ctx)
 	return sqllog.NewSource(ctx, in.inspector, logger)
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -50,29 +49,6 @@ func TestPgBouncer(t *testing.T) {
 			t.Errorf("Follow: %v", err)
 		}
 	})
-}
-
-// TestGapBehindPooler: without notifications, housekeeping still learns that another instance's slow commit has ended.
-func TestGapBehindPooler(t *testing.T) {
-	t.Parallel()
-	url(t, "") // skips without a server
-	params := []string{"host=" + pgtest.PgBouncer(t, server, "discard"), "sslmode=disable"}
-	log, other := suite.Opened(t, t.Name(), params...), suite.Opened(t, t.Name(), params...)
-	var running sync.WaitGroup
-	defer running.Wait()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	running.Go(func() { _ = other.Follow(ctx, func(eventlog.Position) {}) }) // it ends with ctx
-	running.Go(func() {
-		other.AwaitGap(ctx)
-		cancel()
-	})
-	for head := (eventlog.Head{}); jobs.Sleep(ctx, 2*postgres.PolledGap); {
-		sharedtest.AppendPut(t, log, &head, "a")
-	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		t.Error("housekeeping has found no gap between the commits")
-	}
 }
 
 func succeed(t *testing.T, err error) {

@@ -14,7 +14,6 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -59,9 +58,8 @@ type Log struct {
 	listening atomic.Bool
 	notifier  notifier
 
-	mu          sync.Mutex
-	durable     eventlog.Position // mu; the log is known to be durable up to here; see commit.go
-	moreDurable chan struct{}     // mu; closed when durable rises
+	flushes     bool        // it knows provisional batches; set by Open
+	besideOlder atomic.Bool // another instance does not
 }
 
 type operations = sqllog.Operations
@@ -84,6 +82,9 @@ func open(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 		err = l.try(ctx, func(ctx context.Context, c *pgx.Conn) error {
 			return commit(c, func() error { return l.migrate(ctx, c) })
 		})
+	}
+	if err == nil {
+		err = l.try(ctx, l.checkFlushes)
 	}
 	if err != nil {
 		_ = l.Close() // it was open
@@ -110,7 +111,7 @@ func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
-	l.pool = &warmPool{Pool: conns, set: set}
+	l.pool = &warmPool{Pool: conns, set: set, flushes: map[*flush]bool{}}
 	if err := l.try(ctx, l.checkServer); err != nil {
 		_ = l.Close() // it was open
 		return nil, fmt.Errorf("open %s: %w", set, err)
@@ -122,7 +123,7 @@ func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
-	l := &Log{opt: opt, set: set, logger: logger, moreDurable: make(chan struct{})}
+	l := &Log{opt: opt, set: set, logger: logger}
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
@@ -136,9 +137,8 @@ func newLog(set *settings, opt Options) *Log {
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
-		Gap:    new(patience.Gap),
 		Logger: logger, Actions: opt.Actions,
-		Database: set.String(), Timeout: opt.Timeout, Conns: int(set.pool.MaxConns), DeleteRows: 1000,
+		Database: set.String(), Timeout: opt.Timeout, Conns: int(set.pool.MaxConns) - set.depth() + 1, DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
 		ErrExists: ErrExists, ErrInUse: ErrInUse,
@@ -146,6 +146,14 @@ func newLog(set *settings, opt Options) *Log {
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l
 }
+
+// depth returns how many batches may await their flush. Each takes a connection.
+func (s *settings) depth() int { return min(int(s.pool.MaxConns)/2, maxDepth) }
+
+// maxDepth makes a write wait for a fraction of a commit at most before it is sent.
+const maxDepth = 8
+
+func (l *Log) pipeline() sqllog.Pipeline { return l.core.Pipeline(l.set.depth()) }
 
 // Reopen opens the log again after Close, whatever its failure was. If clients have seen
 // more than the database now has, the Load of the new log makes them list again.

@@ -16,7 +16,7 @@ const (
 	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
 	selectTail = `SELECT h.position, h.seq, h.epoch, h.fence, k.floor,
 			(SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
-			(SELECT ` + replicated + `), r.seq, r.header, r.key, r.value, r.batch
+			(SELECT ` + replicated + `), (SELECT coalesce(` + markedAt + `, 0)), r.seq, r.header, r.key, r.value, r.batch
 		FROM keelson.head h CROSS JOIN keelson.kept k LEFT JOIN (
 			SELECT p.*, sum(coalesce(octet_length(p.value), 0)) OVER (ORDER BY p.seq) - coalesce(octet_length(p.value), 0) AS before
 			FROM (
@@ -88,7 +88,12 @@ func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, 
 	if t.Next > 0 {
 		from = &t.Next
 	}
-	return sqllog.ReadPage(ctx, c, selectTail, t, from)
+	return c.readPage(ctx, c, t, from)
+}
+
+func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (_ *sharedlog.Page, provisional bool, _ error) {
+	p, replicated, err := sqllog.ReadPage(ctx, q, selectTail, t, from)
+	return p, replicated || c.l.flushes, err
 }
 
 func (c conn) Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *sqllog.Lineage) error {

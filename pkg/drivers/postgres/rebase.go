@@ -30,7 +30,7 @@ const (
 			SET position = position + 1, seq = seq + $14::int, revision = revision + $14::int, batch = $15::bytea, bytes = bytes + $16::bigint
 			WHERE id = 1 AND epoch = $5::bigint AND fence = CASE WHEN ` + synchronous + ` THEN $6::bigint END
 				AND (position > $7::bigint OR position = $7::bigint AND batch = $8::bytea)
-				AND (position = $1::bigint
+				AND (position = $1::bigint AND batch = $4::bytea
 					OR $4::bytea = (SELECT substring(batch FOR 16) FROM keelson.log WHERE position = $1::bigint AND batch IS NOT NULL))
 				AND position - $1::bigint < length($18::bytea) / $19::int AND revision - $3::bigint = seq - $2::bigint
 				AND seq - $2::bigint = (
@@ -73,10 +73,8 @@ func rebaseArgs(a *sqllog.Append) []any {
 
 // appendRebased locks the head, appends and commits in one round trip. total is nil if a was refused.
 func (c conn) appendRebased(ctx context.Context, a *sqllog.Append) (total *int64, err error) {
-	var batch pgx.Batch
-	batch.Queue(beginTurn)
-	batch.Queue(c.l.qualify(queueForRebase), turnLock(c.l.set.schema)).Query(scanIfAny(nil, nil, &a.Hold.Locked))
-	batch.Queue(c.l.qualify(rebaseBatch), rebaseArgs(a)...).Query(func(rows pgx.Rows) error {
+	queue := step{c.l.qualify(queueForRebase), []any{turnLock(c.l.set.schema)}, scanIfAny(nil, nil, &a.Hold.Locked)}
+	store := step{c.l.qualify(rebaseBatch), rebaseArgs(a), func(rows pgx.Rows) error {
 		var seq *int64
 		var row eventlog.Row
 		a.Rebase.Missed = nil
@@ -88,8 +86,7 @@ func (c conn) appendRebased(ctx context.Context, a *sqllog.Append) (total *int64
 			return nil
 		})
 		return err
-	})
-	err = c.sendAndCommit(ctx, &batch)
-	c.AbortTurn(ctx, a.Hold)
+	}}
+	err = c.sendAndCommit(ctx, a, step{sql: beginTurn}, queue, store)
 	return total, err
 }

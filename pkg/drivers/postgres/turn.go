@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
@@ -60,27 +59,27 @@ func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error 
 }
 
 func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
-	var batch pgx.Batch
+	var steps []step
 	if h.Staged == 0 {
-		batch.Queue(beginTurn)
+		steps = append(steps, step{sql: beginTurn})
 	}
-	batch.Queue(c.l.qualify(queueForTurn), strconv.FormatInt(h.Silence.Milliseconds(), 10), turnLock(c.l.set.schema))
-	batch.Queue(c.l.qualify(holdHead)).Query(scanIfAny(&h.Locked))
-	return sqllog.ReadPage(ctx, pipelined{c, &batch}, selectTail, t, (*int64)(nil))
+	steps = append(steps,
+		step{c.l.qualify(queueForTurn), []any{strconv.FormatInt(h.Silence.Milliseconds(), 10), turnLock(c.l.set.schema)}, nil},
+		step{c.l.qualify(holdHead), nil, scanIfAny(&h.Locked)})
+	return c.readPage(ctx, pipelined{c, steps}, t, nil)
 }
 
-// pipelined sends a query in the same round trip as the statements of a batch, after them.
+// pipelined sends a query in the same round trip as some steps, after them.
 type pipelined struct {
 	conn
-	batch *pgx.Batch
+	steps []step
 }
 
 func (p pipelined) Each(ctx context.Context, query string, args, dest []any, fn func() error) error {
-	p.batch.Queue(p.l.qualify(query), args...).Query(func(rows pgx.Rows) error {
+	return p.send(ctx, append(p.steps, step{p.l.qualify(query), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, dest, fn)
 		return err
-	})
-	return p.send(ctx, p.batch)
+	}})...)
 }
 
 // AbortTurn may fail: the pool closes a connection that is in a transaction.
@@ -94,29 +93,40 @@ func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
 	}
 }
 
-// queryRowAndCommit is QueryRow and COMMIT in one round trip, at the end of h.
-func (c conn) queryRowAndCommit(ctx context.Context, h *sqllog.Hold, query string, args ...any) sqllog.Row {
+// queryRowAndCommit is QueryRow and COMMIT in one round trip, for the statement of a.
+func (c conn) queryRowAndCommit(ctx context.Context, a *sqllog.Append, query string, args ...any) sqllog.Row {
 	query = c.l.qualify(query)
-	if h.Large { // endDeadSessions gives an append without the mark heartbeat.Limit
+	if a.Hold != nil && a.Hold.Large { // endDeadSessions gives an append without the mark heartbeat.Limit
 		query = strings.TrimPrefix(query, ownMark)
 	}
 	return sqllog.RowFunc(func(dest ...any) error {
-		var batch pgx.Batch
-		batch.Queue(query, args...).QueryRow(func(row pgx.Row) error { return row.Scan(dest...) })
-		return c.sendAndCommit(ctx, &batch)
+		var steps []step
+		if a.Hold == nil {
+			steps = append(steps, step{sql: beginTurn})
+		}
+		return c.sendAndCommit(ctx, a, append(steps, step{query, args, scanOne(dest...)})...)
 	})
 }
 
-// sendAndCommit sends batch and COMMIT in one round trip.
-func (c conn) sendAndCommit(ctx context.Context, batch *pgx.Batch) error {
+// skipsWait reports whether a commits without waiting, and is followed by a flush.
+func (c conn) skipsWait(a *sqllog.Append) bool { return a.Pipelined && c.l.sharesFsyncs() }
+
+// sendAndCommit sends steps, which append a, and COMMIT in one round trip.
+func (c conn) sendAndCommit(ctx context.Context, a *sqllog.Append, steps ...step) error {
 	committed := false
-	batch.Queue(c.l.qualify("COMMIT")).Exec(func(tag pgconn.CommandTag) error {
-		if committed = tag.String() == "COMMIT"; !committed {
-			return fmt.Errorf("the database answered COMMIT with %s", tag)
+	commit := step{sql: c.l.qualify("COMMIT"), read: func(rows pgx.Rows) error {
+		rows.Close()
+		if committed = rows.CommandTag().String() == "COMMIT"; committed || rows.Err() != nil {
+			return rows.Err()
 		}
-		return nil
-	})
-	err := c.send(ctx, batch)
+		return fmt.Errorf("the database answered COMMIT with %s", rows.CommandTag())
+	}}
+	var err error
+	if c.skipsWait(a) {
+		err = c.sendAndFlush(ctx, append(steps, step{sql: c.l.qualify(skipWait)}, commit), a)
+	} else {
+		err = c.send(ctx, append(steps, commit)...)
+	}
 	if err != nil && committed {
 		return errors.New(err.Error()) // it must not pass for proof that nothing was committed
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -29,7 +30,9 @@ type Store[L interface {
 	Turns func(log L) eventlog.TurnFunc
 	// Rebase is the same for Config.OnRebase.
 	Rebase func(log L) rebase.Func
-	Config *driver.Config
+	// Pipeline is the same for Config.OnPipeline. The batches of Turns and Rebase are then provisional.
+	Pipeline func(log L) pipeline.Log
+	Config   *driver.Config
 }
 
 // Open implements driver.Backend.
@@ -54,6 +57,9 @@ func (s *Store[L]) Open(ctx context.Context, before driver.Log) (driver.Log, err
 	}
 	if s.Rebase != nil && s.Config.OnRebase != nil {
 		s.Config.OnRebase(s.Rebase(log))
+	}
+	if s.Pipeline != nil && s.Config.OnPipeline != nil {
+		s.Config.OnPipeline(s.Pipeline(log))
 	}
 	return log, nil
 }

@@ -20,6 +20,8 @@ type Page struct {
 	Floor    int64  // records up to this seq may be deleted
 	Previous []byte // the id column of the batch at position After; nil if it is deleted
 	Rows     []eventlog.Row
+
+	Durable eventlog.Position // the database records that the batches up to here are durable; 0 if it records nothing
 }
 
 // Tail is one call of Tail: it builds batches from pages of rows.

@@ -1,0 +1,134 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+)
+
+// The marker is a row of the table reader that belongs to no instance. Its seq is a position up to which the log is durable. It
+// also keeps provisional batches from servers of older releases, which take every batch that they can see for durable:
+//
+//   - An append skips the wait only while it holds a lock on the marker, and the table has no report of an older server.
+//   - The marker's time is long past, so each report of an older server deletes it, and waits for that lock.
+//   - Before an older server shows anything, it reports twice, and the second report is durable. An append that has missed the
+//     first report had locked the marker by then, so its commit precedes that of the second.
+//
+// A server that cannot flush counts as an older one.
+
+const (
+	// mark is the name of the marker, and begins the names of instances that know provisional batches.
+	mark = "+"
+
+	olderServers = "EXISTS (SELECT 1 FROM keelson.reader WHERE left(instance, 1) <> '" + mark + "')"
+
+	// markedAt is NULL without a marker, or if it belongs to data that was replaced. h is the head.
+	markedAt = "(SELECT seq FROM keelson.reader WHERE instance = '" + mark + "' AND seq <= h.position)"
+
+	// pending counts the newest batches that no client can have seen, so that a fence need not wait for them. Whoever shows a batch has
+	// first finished a flush at or after it, which frees the lock $1 of that position, or raised the marker. A crash frees all locks.
+	pending = `coalesce((SELECT h.position - p FROM (SELECT generate_series(h.position, ` + markedAt + `, -1) AS p) AS positions
+		WHERE p = ` + markedAt + ` OR pg_try_advisory_xact_lock_shared($1::bigint # p) LIMIT 1), 0)`
+
+	selectPending = "SELECT h.position, " + pending + " FROM keelson.head h WHERE h.id = 1"
+
+	// raiseMarker records that batch $2 at position $1 is durable, unless the log lacks it. A new marker begins at the head, because
+	// anything may have been shown without one.
+	raiseMarker = `WITH found AS (
+			SELECT position AS head FROM keelson.head WHERE id = 1 AND (position = $1::bigint AND batch = $2::bytea
+				OR $2::bytea = (SELECT substring(batch FOR 16) FROM keelson.log WHERE position = $1::bigint AND batch IS NOT NULL))
+		), raised AS (
+			UPDATE keelson.reader SET seq = $1::bigint FROM found WHERE instance = '` + mark + `'
+				AND (seq < $1::bigint OR NOT EXISTS (SELECT 1 FROM keelson.reader WHERE instance = '` + mark + `' AND seq <= head))
+		), created AS (
+			INSERT INTO keelson.reader (instance, seq, at) SELECT '` + mark + `', head, 'epoch' FROM found
+			WHERE head = $1::bigint AND NOT ` + olderServers + ` AND NOT EXISTS (SELECT 1 FROM keelson.reader WHERE instance = '` + mark + `')
+			ON CONFLICT DO NOTHING
+		)
+		SELECT ` + unawaited
+
+	// tryFlush fails if the server or the role lacks a function that flushes and fences need.
+	tryFlush = "SELECT " + emitMessage + ", pg_try_advisory_xact_lock(0), pg_try_advisory_xact_lock_shared(0), " + unawaited +
+		" WHERE NOT pg_is_in_recovery()"
+
+	snapshotFlushLimit = 20 * time.Second
+)
+
+// checkFlushes decides whether this instance knows provisional batches. It must precede the first report.
+func (l *Log) checkFlushes(ctx context.Context, c *pgx.Conn) error {
+	simple := c.Config().DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol
+	if simple || isCockroach(c) || isYugabyte(c.PgConn().ParameterStatus("server_version")) {
+		return nil
+	}
+	_, err := c.PgConn().Exec(ctx, tryFlush).ReadAll()
+	if isCode(err, codeNoPrivilege) || isCode(err, codeNoFunction) || isCode(err, codeNotSupported) {
+		l.logger.WithError(err).Info("commits cannot share their fsync, so writes wait for each other")
+		return nil
+	}
+	if err == nil {
+		l.flushes, l.core.Instance = true, mark+l.core.Instance
+	}
+	return err
+}
+
+// noteOlderServers records the result of a report.
+func (l *Log) noteOlderServers(found bool) {
+	if was := l.besideOlder.Swap(found); was == found || !l.flushes {
+		return
+	}
+	if found {
+		l.logger.Info("a server that cannot share fsyncs uses the database, such as one of an older release, so writes wait for each other")
+	} else {
+		l.logger.Info("commits share their fsync again")
+	}
+}
+
+// sharesFsyncs reports whether appends may skip the wait. The database has the last word: see skipWait.
+func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideOlder.Load() }
+
+func (c conn) raiseMarker(ctx context.Context, p sharedlog.Place) error {
+	if !c.l.flushes {
+		return nil
+	}
+	return c.Exec(ctx, raiseMarker, int64(p.Position), p.HeadID())
+}
+
+// selectUnmarked says whether a snapshot on the primary may have provisional batches.
+const selectUnmarked = "SELECT coalesce(" + markedAt + " < h.position, false) AND NOT pg_is_in_recovery() FROM keelson.head h WHERE id = 1"
+
+// flushSnapshot makes the batches of a snapshot durable before a command reads them. A crash in between ends the snapshot.
+func (in *Inspector) flushSnapshot(ctx context.Context) {
+	var unmarked bool
+	if sqllog.Ask(ctx, in.inspector, selectUnmarked).Scan(&unmarked) != nil || !unmarked { // the reader reports damage
+		return
+	}
+	if err := in.log.flushAlone(ctx); err != nil {
+		in.log.logger.WithError(err).Warn("the database has not confirmed that its newest writes are durable, so these data may include " +
+			"writes that were never acknowledged")
+	}
+}
+
+// flushAlone commits on a connection of its own. A backup must remain possible while the standby is down, hence the limit.
+func (l *Log) flushAlone(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, snapshotFlushLimit)
+	defer cancel()
+	c, err := l.set.connect(ctx)
+	if err != nil {
+		return fmt.Errorf("open a second connection: %w", err)
+	}
+	defer disconnect(c)
+	err = commit(c, func() error {
+		_, err := c.PgConn().Exec(ctx, "SELECT "+emitMessage+", "+awaited).ReadAll()
+		return err
+	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return suspectStandby(err)
+	}
+	return err
+}
