@@ -27,11 +27,14 @@ type Poll struct {
 func (p *Poll) Run(ctx context.Context, notify func(eventlog.Position)) error {
 	var head eventlog.Position
 	for {
-		select {
-		case <-time.After(p.Wait(head)):
-		case <-ctx.Done():
+		wait := p.Wait(head)
+		if _, ok := p.Status.Answers(); !ok { // the server may refuse writes until the next answer
+			wait = min(wait, LastPause)
+		}
+		if !jobs.Sleep(ctx, wait) {
 			return nil
 		}
+		asked := time.Now()
 		newest, err := p.Head(ctx)
 		jobs.Report(ctx, jobs.Poll, err)
 		switch {
@@ -43,8 +46,8 @@ func (p *Poll) Run(ctx context.Context, notify func(eventlog.Position)) error {
 			}
 		case p.Final(err):
 			return err
-		case ctx.Err() == nil && p.Status.answers.Set(false):
-			p.Logger.WithError(err).Warn("the database does not answer; requests wait for it, watches are sent to other instances")
+		case ctx.Err() == nil && p.Status.answers.SetSince(false, asked):
+			p.Logger.WithError(err).Warn("the database does not answer; requests and watches wait for it")
 		}
 	}
 }

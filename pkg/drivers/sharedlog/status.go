@@ -3,6 +3,7 @@ package sharedlog
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -20,6 +21,9 @@ func NewStatus() *Status { return &Status{answers: NewAnswers()} }
 // Answers reports whether the database answers, and returns a channel that is closed when
 // it stops answering.
 func (s *Status) Answers() (lost <-chan struct{}, ok bool) { return s.answers.Answers() }
+
+// Outage returns how long the database has not answered, or 0 if it answers.
+func (s *Status) Outage() time.Duration { return s.answers.Outage() }
 
 // Leading reports whether this instance expires leases.
 func (s *Status) Leading() bool { return s.leading.Load() }
