@@ -2,9 +2,13 @@ package store
 
 import (
 	"context"
+	"errors"
 	"math"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // The first chunk of a stream has firstChunk keys. After each chunk this number is
@@ -36,7 +40,7 @@ func WithChunkPairs(ctx context.Context, pairs *Pairs) context.Context {
 // header, more and count. Merged, the chunks are what Range would have answered. r must
 // have no sort order of its own and no filters. A sort target without an order gives a
 // single chunk: etcd accepts it too, but then returns some keys twice and others not at
-// all. There is no fence.
+// all. There is no fence. With Options.Patient, the chunks after the first wait for an unavailable log.
 func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
 	sendChunk := func(resp *pb.RangeResponse, pairs Pairs) error {
 		if out, ok := ctx.Value(chunkPairsKey{}).(*Pairs); ok {
@@ -66,6 +70,9 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 	total, revision := int64(0), r.Revision
 	for eval := boundChunk((*state).evalRange); ; eval = boundChunk((*state).evalChunk) {
 		resp, pairs, err := s.rangePairs(ctx, chunk, eval)
+		for began := time.Now(); header != nil && s.awaitLog(ctx, err, began); {
+			resp, pairs, err = s.rangePairs(ctx, chunk, eval)
+		}
 		if err != nil {
 			return err
 		}
@@ -91,6 +98,20 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 			Limit: min(nextChunk(int64(need.Pairs), int(need.Bytes)+need.Pairs*pairOverhead, s.opt.ChunkBytes), left),
 		}
 	}
+}
+
+const (
+	chunkPause   = 250 * time.Millisecond
+	maxChunkWait = 2 * time.Minute // for a caller without a deadline
+)
+
+// awaitLog reports, after a pause, whether to read a chunk again. The caller cannot repeat a stream that has begun.
+func (s *Store) awaitLog(ctx context.Context, err error, began time.Time) bool {
+	if s.opt.Patient == nil || !errors.Is(err, ErrUnavailable) {
+		return false
+	}
+	waits := s.isPatient(ctx) || time.Since(began) < maxChunkWait
+	return waits && jobs.Sleep(ctx, chunkPause)
 }
 
 // boundChunk cuts the results of eval at maxChunkMemory, but keeps at least one pair.
