@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -31,8 +32,8 @@ import (
 //
 // A shared database may lose writes that this instance has seen, or records that it has
 // not read yet. Then the generation ends, with all its watch streams, and another one
-// is loaded. Requests wait for it for a while. driver.Log says after which failures
-// this helps (Reopens). After others the server stops.
+// is loaded. Requests wait for it for a while, but writes fail after a loss. driver.Log says
+// after which failures this helps (Reopens). After others the server stops.
 type backend struct {
 	set      *settings
 	log      *logrus.Entry
@@ -214,6 +215,10 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 			b.log.Warn("authentication is now off, because it is off in the reloaded data: anyone who can connect has full access. " +
 				"If that is not intended, turn it on again (docs/auth.md#after-a-restore-or-repair)")
 		}
+		next.losses = g.losses
+		if foundLoss(g, next, cause) {
+			next.losses++
+		}
 		next.run()
 		next.ship()
 		if joined := errors.Is(cause, eventlog.ErrReplaced) && g.store.Position() == 0; !joined {
@@ -226,6 +231,17 @@ func (b *backend) keep(ctx context.Context, ready func(bool)) error {
 			"revision": current, "compacted": max(compacted, 0), "took": time.Since(start).Round(time.Millisecond).String(),
 		}).Info("the data is open again: requests are served, and clients restart their watches")
 	}
+}
+
+// foundLoss reports whether the database has lost writes between g, which ended with cause, and next. A loss that happens or
+// is found while the data is opened again shows only in the raised revision. Another server may have raised it from a lower one.
+func foundLoss(g, next *generation, cause error) bool {
+	if errors.Is(cause, eventlog.ErrLost) {
+		return true
+	}
+	before, _ := g.store.Revision()
+	after, _ := next.store.Revision()
+	return after-before >= bump.Failover/2
 }
 
 // logFailure says what has happened and what there is to do.

@@ -2,11 +2,14 @@ package embed
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -44,4 +47,14 @@ func (b *backend) leader() (lost <-chan struct{}, ok bool) {
 		return nil, false
 	}
 	return m.generation.data.Answers()
+}
+
+// hasOutage is the log of a shared database. driver.SharedLog is released, so it cannot gain this method.
+type hasOutage interface{ Outage() time.Duration }
+
+// database is server.Config.Database. The log of a generation that has ended stays in its outage, so the time for
+// opening the data again counts as well.
+func (b *backend) database() server.DatabaseState {
+	g := b.newest()
+	return server.DatabaseState{Outage: g.data.(hasOutage).Outage(), Lost: errors.Is(g.data.Err(), eventlog.ErrLost), Losses: g.losses}
 }

@@ -23,7 +23,8 @@ import (
 type generation struct {
 	backend *backend
 
-	data driver.Log
+	data   driver.Log
+	losses int // how often the database had lost writes before this generation; fixed before it serves
 
 	// Made by load.
 	store  *store.Store

@@ -12,12 +12,16 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
@@ -246,19 +250,7 @@ func TestPostgresOvertaken(t *testing.T) {
 		t.Fatalf("watch: %v", resp)
 	}
 	execSQL(t, db, "REVOKE USAGE ON SCHEMA keelson FROM modest")
-	var last int64
-	for i := range 5 {
-		put, err := a.Put(ctx, "k", fmt.Sprint(i+1))
-		if err != nil {
-			t.Fatal(err)
-		}
-		last = put.Header.Revision
-	}
-	// As if b had been silent for long enough.
-	execSQL(t, db, "UPDATE keelson.reader SET at = now() - interval '1 minute' WHERE seq = (SELECT min(seq) FROM keelson.reader)")
-	if _, err := a.Compact(ctx, last, clientv3.WithCompactPhysical()); err != nil {
-		t.Fatal(err)
-	}
+	last := overtake(ctx, t, db, a)
 	execSQL(t, db, "GRANT USAGE ON SCHEMA keelson TO modest")
 	waitLog(ctx, t, b, logOpenAgain)
 	checkCompacted(t, "b", watch, last-1)
@@ -270,9 +262,9 @@ func TestPostgresOvertaken(t *testing.T) {
 	}
 }
 
-// TestPostgresReopening: while the data cannot be opened again requests get
-// Unavailable after a bounded time, and the server says that it is not ready;
-// later it goes on by itself.
+// TestPostgresReopening: while the data cannot be opened again after a loss, writes fail,
+// renewals get Unavailable after a bounded time, and the server says that it is not ready.
+// Later it continues by itself, and answers the streamed list that has waited.
 func TestPostgresReopening(t *testing.T) {
 	t.Parallel()
 	db := pgtest.ForTest(t)
@@ -293,15 +285,12 @@ func TestPostgresReopening(t *testing.T) {
 	waitLog(ctx, t, b, "opening the data again failed")
 	checkStatusError(ctx, t, b, "permission denied")
 
-	start := time.Now()
-	failed := make(chan error)
-	// With a deadline, the writes would wait for it.
-	for _, call := range []func() error{
-		func() error { _, err := b.Put(t.Context(), "k", ""); return err },
-		func() error { _, err := b.Txn(t.Context()).Then(clientv3.OpDelete("k")).Commit(); return err },
-		func() error { _, err := b.KeepAliveOnce(ctx, 7); return err },
-	} {
-		go func() { failed <- call() }()
+	listed := make(chan error, 1)
+	list, err := pb.NewKVClient(b.ActiveConnection()).RangeStream(clientv3.WithRequireLeader(ctx), &pb.RangeRequest{Key: []byte("k")})
+	testaid.Must(t, err)
+	go func() { _, err := list.Recv(); listed <- err }()
+	if _, err := b.Put(ctx, "k", ""); status.Code(err) != codes.Aborted {
+		t.Errorf("a write: %v, want Aborted", err)
 	}
 	if code, body := httpGet(t, b, "/readyz"); code != http.StatusServiceUnavailable {
 		t.Errorf("/readyz: %d, %s", code, body)
@@ -309,19 +298,16 @@ func TestPostgresReopening(t *testing.T) {
 	if code, body := httpGet(t, b, "/health"); code != http.StatusServiceUnavailable {
 		t.Errorf("/health: %d, %s", code, body)
 	}
-	for range 3 {
-		if err := <-failed; !errors.Is(err, rpctypes.ErrNoLeader) {
-			t.Errorf("a request: %v, want Unavailable: no leader", err)
-		}
+	start := time.Now()
+	if _, err := b.KeepAliveOnce(ctx, 7); !errors.Is(err, rpctypes.ErrNoLeader) {
+		t.Errorf("a renewal: %v, want Unavailable: no leader", err)
 	}
 	if took := time.Since(start); took > 15*time.Second {
 		t.Errorf("that took %v", took)
 	}
-	waiting := make(chan error)
-	go func() { _, err := b.Put(ctx, "waiting", ""); waiting <- err }()
 	execSQL(t, db, "GRANT SELECT ON keelson.version TO modest")
-	if err := <-waiting; err != nil {
-		t.Errorf("a request that waits: %v", err)
+	if err := <-listed; err != nil {
+		t.Errorf("the streamed list: %v", err)
 	}
 	waitLog(ctx, t, b, logOpenAgain)
 	if _, err := b.Put(ctx, "k", ""); err != nil {
@@ -381,9 +367,8 @@ func TestPostgresLossWhileStopping(t *testing.T) {
 	waitLog(ctx, t, a, "the database has lost acknowledged writes")
 }
 
-// TestPostgresLeaderLost: a watch that requires a leader does not stay silent
-// while the database does not answer: its client is told to go elsewhere.
-func TestPostgresLeaderLost(t *testing.T) {
+// TestPostgresOutage: the server reports an outage at once, while watches and requests wait for its end.
+func TestPostgresOutage(t *testing.T) {
 	t.Parallel()
 	db := pgtest.ForTest(t)
 	a := startInstance(t, db, "a")
@@ -392,43 +377,38 @@ func TestPostgresLeaderLost(t *testing.T) {
 	if n := metric(t, a, "etcd_server_has_leader"); n != "1" {
 		t.Errorf("etcd_server_has_leader is %s", n)
 	}
-	required, plain := a.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify()), a.Watch(ctx, "k", clientv3.WithCreatedNotify())
-	<-required
-	<-plain
-	if err := db.Kill(); err != nil {
-		t.Fatal(err)
+	watches := map[string]clientv3.WatchChan{}
+	watch := func(ctx context.Context, name string) {
+		watches[name] = a.Watch(ctx, "k", clientv3.WithCreatedNotify())
+		if resp := <-watches[name]; !resp.Created {
+			t.Fatalf("%s: %v", name, resp.Err())
+		}
 	}
-	start := time.Now()
-	resp := <-required
-	if !resp.Canceled || !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
-		t.Errorf("the watch ends with %v, want no leader", resp.Err())
-	}
-	if took := time.Since(start); took > 20*time.Second {
-		t.Errorf("that took %v", took)
-	}
+	watch(ctx, "a plain watch")
+	watch(clientv3.WithRequireLeader(ctx), "a watch that requires a leader")
+	testaid.Must(t, db.Kill())
+	list, err := pb.NewKVClient(a.ActiveConnection()).RangeStream(ctx, &pb.RangeRequest{Key: []byte("k")})
+	testaid.Must(t, err)
+	waitLog(ctx, t, a, "the database does not answer")
 	if n := metric(t, a, "etcd_server_has_leader"); n != "0" {
 		t.Errorf("etcd_server_has_leader is %s", n)
 	}
 	if got, err := a.Status(ctx, a.Endpoint()); err != nil || got.Leader != 0 || len(got.Errors) != 1 {
 		t.Errorf("Status: %v, %v, want no leader", got, err)
 	}
-	if resp := <-a.Watch(clientv3.WithRequireLeader(ctx), "k"); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
-		t.Errorf("another watch ends with %v, want no leader", resp.Err())
+	watch(metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "stream", "new"), "one that begins in the outage")
+	put := make(chan error, 1)
+	go func() { _, err := a.Put(ctx, "k", ""); put <- err }()
+	awaitStarted(t, a, "Put")
+	testaid.Must(t, db.Start())
+	testaid.Must(t, <-put)
+	if _, err := list.Recv(); err != nil {
+		t.Errorf("the streamed list: %v", err)
 	}
-	if err := db.Start(); err != nil {
-		t.Fatal(err)
+	for name, watch := range watches {
+		checkShows(t, name, watch, "k")
 	}
 	waitLog(ctx, t, a, "the database answers again")
-	required = a.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify())
-	<-required
-	if _, err := a.Put(ctx, "k", ""); err != nil {
-		t.Fatal(err)
-	}
-	for name, watch := range map[string]clientv3.WatchChan{"without": plain, "with": required} {
-		if resp := <-watch; len(resp.Events) != 1 {
-			t.Errorf("the watch %s a leader: %v, %v", name, resp.Events, resp.Err())
-		}
-	}
 }
 
 // TestPostgresReadOnly: while the primary is read-only requests get Unavailable

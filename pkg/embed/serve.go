@@ -83,6 +83,9 @@ func (s *Server) build() error {
 		}
 		cfg.Traces, cfg.TraceRoots = s.traces.provider, set.Tracing.SamplingRate > 0
 	}
+	if _, ok := s.backend.newest().data.(hasOutage); ok {
+		cfg.Database = s.backend.database
+	}
 	if n := s.backend.node; n != nil {
 		cfg.ClusterID, _ = n.IDs()
 		cfg.Cluster, cfg.Term, cfg.MinLeaseTTL = n, n.Term, n.MinLeaseTTL()

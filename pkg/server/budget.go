@@ -230,16 +230,17 @@ type reservedResponse struct {
 // queued; the reservation then expires after reservationTTL.
 type releaseBuffer struct {
 	mem.SliceBuffer
-	refs atomic.Int32
-	held *reservedResponse
-	sent func() // may be nil
+	refs    atomic.Int32
+	held    *reservedResponse
+	sent    func() // may be nil
+	cleanup runtime.Cleanup
 }
 
 func newReleaseBuffer(held *reservedResponse, size int) *releaseBuffer {
 	b := &releaseBuffer{held: held}
 	if held.queued != nil {
 		b.sent = held.queued(size)
-		runtime.AddCleanup(b, func(sent func()) { sent() }, b.sent) // in case gRPC drops b
+		b.cleanup = runtime.AddCleanup(b, func(sent func()) { sent() }, b.sent) // in case gRPC drops b
 	}
 	b.refs.Store(1)
 	return b
@@ -254,6 +255,7 @@ func (b *releaseBuffer) Free() {
 		b.held.pairs.Release() // only here: after ttl, gRPC may still send them
 		b.held.reservation.release()
 		if b.sent != nil {
+			b.cleanup.Stop()
 			b.sent()
 		}
 	}

@@ -130,9 +130,9 @@ func (s *claims) claim(ctx context.Context, name []byte, lease int64, value []by
 	return c, nil
 }
 
-// release deletes a claim whose caller will never learn of it.
+// release deletes a claim whose caller will never learn of it, also if lost writes have ended its wait.
 func (s *claims) release(ctx context.Context, c *claim) {
-	_, err := s.txn(auth.Internal(context.WithoutCancel(ctx)), &pb.TxnRequest{
+	_, err := s.txn(auth.Internal(despiteLoss(context.WithoutCancel(ctx))), &pb.TxnRequest{
 		Compare: createdAt(c.key, c.revision),
 		Success: []*pb.RequestOp{del(c.key)},
 	})

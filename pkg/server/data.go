@@ -89,9 +89,12 @@ var (
 	_ Lessor = (*lease.Lessor)(nil)
 )
 
-// callStore calls a method of the store that is serving.
-func callStore[Q, R any](ctx context.Context, data Data, method func(Store, context.Context, Q) (R, error), r Q) (R, error) {
-	g, err := data.Serving(ctx)
+// callStore calls a method of the store that is serving. Every write of a client passes here.
+func callStore[Q, R any](ctx context.Context, s *Server, method func(Store, context.Context, Q) (R, error), r Q) (R, error) {
+	g, err := s.data.Serving(ctx)
+	if s.lostSinceArrival(ctx) { // after Serving, so that it covers every loss before g
+		err = errLostWrites
+	}
 	if err != nil {
 		var none R
 		return none, err

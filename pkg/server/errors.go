@@ -72,6 +72,10 @@ var errTooManyKeys = status.Error(codes.ResourceExhausted, "keelson: the ranges 
 // errTooManyLeases is keelson's own: etcd has no limit.
 var errTooManyLeases = status.Error(codes.ResourceExhausted, "keelson: this user has too many leases: revoke those that are not used, or give the server more memory")
 
+// errLostWrites is keelson's own. Its code is not Unavailable, with which etcd's client repeats grants, revokes and alarms.
+var errLostWrites = status.Error(codes.Aborted,
+	"keelson: the database has lost acknowledged writes, on which this request may depend: read the data again before you repeat it")
+
 // errTransferTimeout is etcd's, which has no variable for it that clients can use.
 var errTransferTimeout = status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")
 

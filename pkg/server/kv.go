@@ -77,14 +77,14 @@ func (s *kvServer) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 			return nil, err
 		}
 	}
-	return callStore(ctx, s.data, Store.ReadTxn, r)
+	return callStore(ctx, s.Server, Store.ReadTxn, r)
 }
 
 // Compact waits as long as the client does if the compaction is physical: that may take
 // long in a large store.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	if r.Physical {
-		resp, err := callStore(ctx, s.data, Store.Compact, r)
+		resp, err := callStore(ctx, s.Server, Store.Compact, r)
 		return respond(ctx, s.Server, resp, err)
 	}
 	bounded, cancel := s.withWriteTimeout(ctx)

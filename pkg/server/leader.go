@@ -16,7 +16,8 @@ func (s *Server) reject(ctx context.Context, m *method, req any) error {
 	if err := s.rejectOnLearner(m, req); err != nil {
 		return err
 	}
-	if _, ok := s.cfg.Leader(); !ok && requiresLeader(ctx) { // a search in the metadata costs more than Leader
+	// A search in the metadata costs more than Leader.
+	if _, ok := s.cfg.Leader(); !ok && requiresLeader(ctx) && !s.outlastsOutage(m, req) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return nil
@@ -30,10 +31,15 @@ func requiresLeader(ctx context.Context) bool {
 
 // serveWhileLeaderExists serves a stream. If its client requires a leader, the stream ends when the
 // leader is lost. An election does not count as that, neither for old streams nor for new ones: clients
-// resume their watches just then, and a refusal would cancel them.
-func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, serve func(grpc.ServerStream) error) error {
+// resume their watches just then, and a refusal would cancel them. For a patient method, the same holds
+// for a short outage of the database.
+func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, m *method, serve func(grpc.ServerStream) error) error {
 	if !requiresLeader(stream.Context()) {
 		return serve(stream)
+	}
+	if s.outlastsOutage(m, nil) {
+		_, _ = s.data.Serving(stream.Context()) // while the data is opened again, a watch would end and resume in a tight loop
+		return serveUntil(stream, s.awaitLongOutage, serve)
 	}
 	lost, ok := s.cfg.Leader()
 	if !ok && !s.isElecting(lost) {
@@ -42,7 +48,12 @@ func (s *Server) serveWhileLeaderExists(stream grpc.ServerStream, serve func(grp
 	if lost == nil {
 		return serve(stream)
 	}
-	ctx, stop := cancelOnClose(stream.Context(), lost, rpctypes.ErrGRPCNoLeader)
+	return serveUntil(stream, awaitClose(lost), serve)
+}
+
+// serveUntil serves a stream, and ends it with "no leader" if awaitLost returns true.
+func serveUntil(stream grpc.ServerStream, awaitLost func(context.Context) bool, serve func(grpc.ServerStream) error) error {
+	ctx, stop := cancelAfter(stream.Context(), awaitLost, rpctypes.ErrGRPCNoLeader)
 	defer stop()
 	err := serve(contextStream{stream, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), rpctypes.ErrGRPCNoLeader) {
@@ -61,19 +72,29 @@ func (s *Server) isElecting(lost <-chan struct{}) bool {
 	}
 }
 
-// cancelOnClose returns a context that is canceled with cause when signal is closed. The
-// caller must call stop.
-func cancelOnClose(ctx context.Context, signal <-chan struct{}, cause error) (_ context.Context, stop func()) {
+// cancelAfter returns a context that is canceled with cause if await returns true. await must
+// return when its context ends. The caller must call stop.
+func cancelAfter(ctx context.Context, await func(context.Context) bool, cause error) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		select {
-		case <-signal:
+		if await(ctx) {
 			cancel(cause)
-		case <-ctx.Done():
 		}
 	})
 	return ctx, func() { cancel(nil); watching.Wait() }
+}
+
+// awaitClose returns a function for cancelAfter that waits until signal is closed.
+func awaitClose(signal <-chan struct{}) func(context.Context) bool {
+	return func(ctx context.Context) bool {
+		select {
+		case <-signal:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
 }
 
 // contextStream is a stream with a replaced context.

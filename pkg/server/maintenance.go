@@ -64,7 +64,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	}
 	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	resp, err := callStore(withQuota(bounded, r), s.data, Store.Alarm, r)
+	resp, err := callStore(withQuota(bounded, r), s.Server, Store.Alarm, r)
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -106,7 +106,7 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 // Hash hashes the present data. Unlike HashKV's, this hash cannot be compared with
 // etcd's, which covers the bytes of etcd's own storage.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	hash, err := callStore(ctx, s.data, Store.HashKV, 0)
+	hash, err := callStore(ctx, s.Server, Store.HashKV, 0)
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}
@@ -114,7 +114,7 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 }
 
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	hash, err := callStore(ctx, s.data, Store.HashKV, r.Revision)
+	hash, err := callStore(ctx, s.Server, Store.HashKV, r.Revision)
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}

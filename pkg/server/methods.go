@@ -23,8 +23,10 @@ import (
 //	step            what it does                                   columns
 //	Unmarshal       decodes the request (codec.go)
 //	interceptUnary  counts it, and logs it if it was slow          changes, blocking
-//	reject          refuses it on a learner, or if the client      learner
+//	reject          refuses it on a learner, or if the client      learner, patient
 //	                requires a leader and there is none
+//	guardWrite      refuses a write in a long outage of a shared   changes, reads, sideEffects,
+//	                database, or after lost writes (database.go)   survivesLoss
 //	routeRead       lets the leader answer it instead, while       relayed
 //	                this node is behind (relay.go)
 //	beforeAuth      looks for lockouts, if authentication is off   withoutAuth
@@ -51,6 +53,9 @@ func (s *Server) serve(ctx context.Context, m *method, req any, handler grpc.Una
 	defer span.End()
 	if err := s.reject(ctx, m, req); err != nil {
 		return nil, err
+	}
+	if s.cfg.Database != nil && m.writes(req) {
+		return s.guardWrite(ctx, m, func(ctx context.Context) (any, error) { return s.serveHere(ctx, m, req, handler) })
 	}
 	if s.mayRelay(ctx, m, req) {
 		return s.routeRead(ctx, m, req, func(ctx context.Context) (any, error) { return s.serveHere(ctx, m, req, handler) })
@@ -95,7 +100,7 @@ func (s *Server) interceptStream(srv any, stream grpc.ServerStream, info *grpc.S
 	r.started.Add(1)
 	err := s.rejectOnLearner(r.row, nil)
 	if err == nil {
-		err = s.serveWhileLeaderExists(stream, func(led grpc.ServerStream) error {
+		err = s.serveWhileLeaderExists(stream, r.row, func(led grpc.ServerStream) error {
 			return s.routeStream(countingStream{led, r}, r.row, func(routed grpc.ServerStream) error {
 				if r.row.perms.needs == nil {
 					return handler(srv, routed)
@@ -117,6 +122,7 @@ type method struct {
 	perms        *permissions            // what callers need; every row must have it
 	withoutAuth  step                    // what the client's own server checks while authentication is off
 	learner      requests                // that a learner answers; it refuses all others
+	patient      requests                // for which a short outage of the database is no loss of the leader
 	relayed      requests                // reads that the leader answers while this node is behind
 	size         func(req any) int       // roughly the memory that a request takes; nil: requests are always small
 	large        requests                // whose responses reserve memory if they are large; writes of one key never wait for it
@@ -129,6 +135,7 @@ type method struct {
 	changes      change                  // what requests change
 	reads        requests                // that only read, although the method has changes
 	sideEffects  bool                    // requests have an effect outside the store, which a refusal cannot undo
+	survivesLoss bool                    // requests rely on no earlier write, so they are served after lost writes
 	takesSpace   bool                    // requests may use up the quota
 	blocking     bool                    // requests wait for other clients: they are slow by design
 }
@@ -157,6 +164,14 @@ func (m *method) onlyReads(req any) bool {
 	return m.reads.has(req)
 }
 
+// writes reports whether req may change something, also through requests of its own service.
+func (m *method) writes(req any) bool {
+	if m.perms == delegated {
+		return !m.reads.has(req)
+	}
+	return !m.onlyReads(req) && !m.relayed.has(req)
+}
+
 // change is what the requests of a method change. etcd's metrics call requests that
 // change something proposals.
 type change int
@@ -171,8 +186,8 @@ const (
 // has none.
 var methods = named(map[string]*method{
 	pb.KV_Range_FullMethodName: {perms: keyPerms(checkRange, rangePerms), learner: of((*pb.RangeRequest).GetSerializable),
-		size: of(rangeBytes), large: always, relayed: always},
-	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms), relayed: always},
+		size: of(rangeBytes), large: always, relayed: always, patient: of(isCurrentList)},
+	pb.KV_RangeStream_FullMethodName: {perms: keyPerms(checkRangeStream, rangePerms), relayed: always, patient: always},
 	pb.KV_Put_FullMethodName: {perms: keyPerms(checkPut, putPerms), size: of(putBytes), leader: empty[pb.PutResponse],
 		framed: inFrames(forward.Put, (*kvServer).Put), once: true, changes: keys, takesSpace: true},
 	pb.KV_DeleteRange_FullMethodName: {perms: keyPerms(checkDelete, deletePerms), size: of(deleteBytes), large: of(isLargeDelete), leader: empty[pb.DeleteRangeResponse],
@@ -182,7 +197,7 @@ var methods = named(map[string]*method{
 	pb.KV_Compact_FullMethodName: {perms: rootRole, leader: empty[pb.CompactionResponse], noTimeout: of((*pb.CompactionRequest).GetPhysical),
 		once: true, afterForward: awaitDeleted, changes: otherData},
 
-	pb.Watch_Watch_FullMethodName: {perms: perWatch}, // is relayed watcher by watcher: see relaywatch.go
+	pb.Watch_Watch_FullMethodName: {perms: perWatch, patient: always}, // is relayed watcher by watcher: see relaywatch.go
 
 	historypb.History_Versions_FullMethodName: {perms: keyPerms(checkVersions, versionsPerms)},
 	historypb.Purge_Purge_FullMethodName:      {perms: validated(checkPurge, needs(purgePerms)), sideEffects: true},
@@ -218,7 +233,7 @@ var methods = named(map[string]*method{
 	pb.Auth_AuthEnable_FullMethodName:           {perms: rootRole, withoutAuth: checkEnable, leader: empty[pb.AuthEnableResponse], changes: otherData},
 	pb.Auth_AuthDisable_FullMethodName:          {perms: rootRole, leader: empty[pb.AuthDisableResponse], changes: otherData},
 	pb.Auth_AuthStatus_FullMethodName:           {perms: anyone},
-	pb.Auth_Authenticate_FullMethodName:         {perms: unchecked, leader: empty[pb.AuthenticateResponse], local: of(hasPassword), changes: otherData},
+	pb.Auth_Authenticate_FullMethodName:         {perms: unchecked, leader: empty[pb.AuthenticateResponse], local: of(hasPassword), changes: otherData, survivesLoss: true},
 	pb.Auth_UserAdd_FullMethodName:              {perms: validated(checkNewPassword, rootRole), leader: empty[pb.AuthUserAddResponse], changes: otherData},
 	pb.Auth_UserGet_FullMethodName:              {perms: needs(userGetPerms)},
 	pb.Auth_UserList_FullMethodName:             {perms: rootRole},
@@ -238,7 +253,7 @@ var methods = named(map[string]*method{
 	v3lockpb.Lock_Unlock_FullMethodName:           {perms: delegated},
 	v3electionpb.Election_Campaign_FullMethodName: {perms: delegated, blocking: true},
 	v3electionpb.Election_Proclaim_FullMethodName: {perms: delegated},
-	v3electionpb.Election_Leader_FullMethodName:   {perms: delegated},
+	v3electionpb.Election_Leader_FullMethodName:   {perms: delegated, reads: always},
 	v3electionpb.Election_Observe_FullMethodName:  {perms: delegated},
 	v3electionpb.Election_Resign_FullMethodName:   {perms: delegated},
 

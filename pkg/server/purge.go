@@ -104,7 +104,7 @@ func (s *purgeServer) admit(ctx context.Context, user string, p *purge.Purge) er
 		return nil
 	}
 	list := &pb.RequestOp_RequestRange{RequestRange: purge.ListRecords()}
-	recorded, err := callStore(ctx, s.data, Store.ReadTxn, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: list}}})
+	recorded, err := callStore(ctx, s.Server, Store.ReadTxn, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: list}}})
 	if err != nil {
 		return toStatus(ctx, err)
 	}
@@ -133,7 +133,7 @@ func (s *Server) planPurge(ctx context.Context, r *historypb.PurgeRequest) (*pur
 		return nil, err
 	}
 	p := &purge.Purge{Ranges: history.RangesOf(r.Ranges), Time: time.Now()}
-	current, err := callStore(ctx, s.data, Store.ReadTxn, p.ListCurrent())
+	current, err := callStore(ctx, s, Store.ReadTxn, p.ListCurrent())
 	if err != nil {
 		return nil, toStatus(ctx, err)
 	}

@@ -33,6 +33,9 @@ func (s *kvServer) serveRange(ctx context.Context, req any) (any, error) {
 	return &reservedResponse{resp: resp, pairs: pairs}, nil
 }
 
+// isCurrentList reports whether r is a linearizable list. kube-apiserver begins a watch without a revision with one.
+func isCurrentList(r *pb.RangeRequest) bool { return len(r.RangeEnd) > 0 && !r.Serializable }
+
 // readFenced validates r and reads it, linearizably unless r is serializable. Only the
 // fence has a timeout: a large result can take long on a slow disk or with a slow client.
 func (s *kvServer) readFenced(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, store.Pairs, error) {

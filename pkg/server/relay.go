@@ -133,17 +133,43 @@ func (s *Server) repeatRead(ctx context.Context, read func(context.Context, rela
 	}
 }
 
-// routeStream serves a stream here or through the leader. The only one that is relayed is RangeStream.
+// routeStream serves a stream here or through the leader. The only one that is relayed is RangeStream. No client
+// retries that, so it is repeated here while the data is unavailable. After its first chunk, only the store can wait.
 func (s *Server) routeStream(stream grpc.ServerStream, m *method, here func(grpc.ServerStream) error) error {
-	if !s.mayRelay(stream.Context(), m, nil) {
+	if !m.relayed.has(nil) {
 		return here(stream)
 	}
 	req := new(pb.RangeRequest)
 	if err := stream.RecvMsg(req); err != nil {
 		return err
 	}
-	return s.repeatRead(stream.Context(), func(ctx context.Context, route relay.Route) (bool, error) {
-		attempt := &readAttempt{contextStream: contextStream{stream, ctx}, req: req, keep: route.Keep}
+	for ctx, began := stream.Context(), time.Now(); ; {
+		sent, err := s.tryStream(stream, m, req, here)
+		if sent || codeOf(err) != codes.Unavailable || !s.streamWaits(ctx, began) || !s.awaitAttempt(ctx) {
+			return err
+		}
+	}
+}
+
+// streamWaits reports whether a RangeStream still waits for the data. One without a deadline ends when a watch
+// would, or its client would never leave a server that is cut off alone.
+func (s *Server) streamWaits(ctx context.Context, began time.Time) bool {
+	if s.fixedTimeout || ctx.Value(peerKey{}) != nil { // the client's own node waits
+		return false
+	}
+	_, hasDeadline := ctx.Deadline()
+	return hasDeadline || max(time.Since(began), s.outage()) < watchOutage
+}
+
+// tryStream answers req, and reports whether the client has got a part of the answer.
+func (s *Server) tryStream(stream grpc.ServerStream, m *method, req *pb.RangeRequest, here func(grpc.ServerStream) error) (bool, error) {
+	attempt := &readAttempt{contextStream: contextStream{stream, stream.Context()}, req: req, keep: func() bool { return true }}
+	if !s.followsRelay(stream.Context()) {
+		err := here(attempt)
+		return attempt.kept, err
+	}
+	err := s.repeatRead(stream.Context(), func(ctx context.Context, route relay.Route) (bool, error) {
+		attempt = &readAttempt{contextStream: contextStream{stream, ctx}, req: req, keep: route.Keep}
 		if route.Leader == nil {
 			if err := s.showOwnWrites(ctx); err != nil {
 				return false, err
@@ -157,6 +183,7 @@ func (s *Server) routeStream(stream grpc.ServerStream, m *method, here func(grpc
 		}
 		return !attempt.kept, err
 	})
+	return attempt.kept, err
 }
 
 // readAttempt is one attempt at a read with several responses. After the first response it stays on its route.

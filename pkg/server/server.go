@@ -152,7 +152,8 @@ type Config struct {
 	ProgressInterval time.Duration
 
 	// RequestTimeout is how long a request without an earlier deadline may wait for the
-	// log. If it is 0, that is 7 s, but a write follows its client's deadline for up to a minute.
+	// log. If it is 0, that is 7 s, but a write follows its client's deadline for up to a minute,
+	// and a RangeStream for as long as it lasts.
 	RequestTimeout time.Duration
 
 	// SlowRequest is how long a unary request may take before it is logged. A negative
@@ -164,6 +165,10 @@ type Config struct {
 	// refused without one, and their streams end when it is lost. nil means that there
 	// always is a leader.
 	Leader func() (lost <-chan struct{}, ok bool)
+
+	// Database returns the state of the shared database that holds the data, and is nil for other
+	// datastores. It must not block. With it, watches and lists outlast a short absence of the leader.
+	Database func() DatabaseState
 
 	// Cluster is the cluster to which this node belongs; nil means a single member.
 	Cluster Cluster
@@ -270,6 +275,8 @@ type Server struct {
 	userMemoryLog     share.Notices          // about users without memory for another connection
 	healthLog         map[string]*logLimiter // of failed health checks, by endpoint; a kubelet probes every second
 	userMetricsNotice sync.Once              // logs once that /metrics omits the per-user metrics
+
+	wroteInOutage atomic.Pointer[time.Time] // the newest write that succeeded although the database counted as away
 
 	ready    atomic.Bool
 	stopOnce sync.Once
@@ -381,7 +388,7 @@ type healthServer struct {
 
 // Watch implements healthpb.HealthServer.
 func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
-	ctx, stop := cancelOnClose(stream.Context(), h.stopping, context.Canceled)
+	ctx, stop := cancelAfter(stream.Context(), awaitClose(h.stopping), context.Canceled)
 	defer stop()
 	return h.Server.Watch(r, healthStream{stream, ctx})
 }

@@ -26,7 +26,7 @@ func TestCallWrite(t *testing.T) {
 		took             time.Duration
 	}{
 		"a failover":           {err: errAway, outage: 20 * s, deadline: 34 * s, took: 20 * s},
-		"lost commits":         {err: errors.Join(store.ErrStopped, eventlog.ErrLost), outage: 20 * s, deadline: 34 * s, took: 20 * s},
+		"lost commits":         {err: errors.Join(store.ErrStopped, eventlog.ErrLost), outage: 20 * s, deadline: 34 * s},
 		"a long outage":        {err: errAway, outage: time.Hour, deadline: 34 * s, took: 34 * s},
 		"a distant deadline":   {err: errAway, outage: time.Hour, deadline: 2 * time.Hour, took: time.Minute},
 		"no deadline":          {err: errAway, outage: 20 * s},

@@ -17,9 +17,8 @@ import (
 )
 
 // TestCutOff: an instance that cannot reach the database says so, within a bounded time,
-// to requests without a deadline and to watches that require a leader, so that clients go on with another
-// instance. It still answers serializable reads, and serves again when the database is
-// back.
+// to requests without a deadline, so that clients continue with another instance. It still
+// answers serializable reads and keeps its watches, and serves again when the database is back.
 func TestCutOff(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -58,24 +57,10 @@ func testCutOff(t *testing.T, begin func(*instance)) {
 	}
 
 	begin(c.instances[0])
-	began, ended := time.Now(), make(chan time.Duration, 1)
-	go func() {
-		resp, ok := <-demanding
-		if ok && !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
-			t.Errorf("the watch that requires a leader gives %+v, %v", resp, resp.Err())
-		}
-		ended <- time.Since(began)
-	}()
 	requestsFail(t, cut)
 	stale, err := cut.Get(t.Context(), "k", clientv3.WithSerializable())
 	if err != nil || len(stale.Kvs) != 1 || string(stale.Kvs[0].Value) != "before" {
 		t.Errorf("a serializable read without the database: %v, %v", stale, err)
-	}
-	select {
-	case took := <-ended:
-		t.Logf("the watch that requires a leader ended after %v", took.Round(time.Millisecond))
-	case <-time.After(bound):
-		t.Error("the watch that requires a leader goes on without the database")
 	}
 	if _, err := whole.Put(t.Context(), "k", "after"); err != nil {
 		t.Errorf("a put through the other instance: %v", err)
@@ -87,16 +72,55 @@ func testCutOff(t *testing.T, begin func(*instance)) {
 		return err
 	})
 	t.Logf("it serves %v after the database is back", took.Round(time.Millisecond))
-	var values []string
-	for resp := range patient {
-		for _, ev := range resp.Events {
-			values = append(values, string(ev.Kv.Value))
-		}
-		if n := len(values); n > 0 && values[n-1] == "again" {
-			break
+	for _, w := range []clientv3.WatchChan{demanding, patient} {
+		for last := ""; last != "again"; {
+			resp := <-w
+			if len(resp.Events) == 0 {
+				t.Fatalf("a watch has ended: %v", resp.Err())
+			}
+			last = string(resp.Events[len(resp.Events)-1].Kv.Value)
 		}
 	}
-	t.Logf("the watch that waited has seen %q", values)
+}
+
+// TestLongCutOff: after two minutes, an instance sends its watches to other instances, and it holds no write.
+func TestLongCutOff(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T, int) *cluster{"PostgreSQL": startDirect, "MariaDB": startOnMariaDB} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testLongCutOff(t, start(t, 1).instances[0])
+		})
+	}
+}
+
+func testLongCutOff(t *testing.T, i *instance) {
+	c := i.client(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+bound)
+	defer cancel()
+	watch := c.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify())
+	if resp := <-watch; !resp.Created {
+		t.Fatalf("a new watch: %+v", resp)
+	}
+	i.proxy.Cut()
+	began := time.Now()
+	resp := <-watch
+	if took := time.Since(began); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) || took < 2*time.Minute {
+		t.Errorf("the watch ends with %v after %v", resp.Err(), took)
+	}
+	put := func(ctx context.Context) error {
+		_, err := c.Put(ctx, "k", "")
+		return err
+	}
+	short, cancel := context.WithTimeout(ctx, 34*time.Second)
+	defer cancel()
+	if err := put(short); !errors.Is(err, rpctypes.ErrNoLeader) || short.Err() != nil {
+		t.Errorf("a put with a deadline: %v", err)
+	}
+	i.proxy.Resume()
+	took := faults.Retry(t, "a put after the outage", put)
+	t.Logf("it serves %v after the database is back", took.Round(time.Millisecond))
 }
 
 // requestsFail checks that requests which need the database get Unavailable.
