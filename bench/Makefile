@@ -29,7 +29,7 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
+BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m commits:11m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
 
 .PHONY: all
 all: prepare ## measure the published tables, and write them into README.md; needs root (an hour)
@@ -144,6 +144,13 @@ light: ## the same 10 ms away, at 5 and 50 writes a second and in bursts (9 minu
 idle: ## the same with one idle server beside two busy ones (3 minutes)
 	$(BENCH_RUN) ./distant $(BENCH_FLAGS) -readme README.md -idle
 
+# For example, BENCH_COMMITS='-servers 3 -commits 10ms -loads 300/s,30 -systems kine,keelson -rounds 3' prints only these rows.
+BENCH_COMMITS ?= -readme README.md
+
+.PHONY: commits
+commits: ## compare servers on a PostgreSQL whose commits take 3 to 30 ms with kine, and distant nodes with etcd; needs cc (8 minutes)
+	$(BENCH_RUN) ./commits -dir $(BENCH_DIR) $(BENCH_COMMITS)
+
 .PHONY: mysql
 mysql: ## compare keelson with kine on MariaDB (5 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -systems '*-my' -workloads '$(BENCH_POSTGRES)' -budget 5m -out results-mysql.json
@@ -163,9 +170,12 @@ gray: ## compare the pauses that one sick node causes, failovers, and three dist
 failovers: ## the part of gray that counts the writes which fail when the leader is lost (3 minutes)
 	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY) -rows crash,power-loss,freeze,stall,restart,move-leader
 
+# For example, BENCH_SLOWDB='-rows commit-3-five -releases 0a3d92f3' prints only this row.
+BENCH_SLOWDB ?= -readme README.md
+
 .PHONY: slowdb
-slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (7 minutes)
-	$(BENCH_RUN) ./slowdb -readme README.md
+slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (8 minutes)
+	$(BENCH_RUN) ./slowdb $(BENCH_SLOWDB)
 
 .PHONY: witness
 witness: ## compare the failover and the writes of two nodes and a witness with three nodes (3 minutes)

@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type Fault struct {
 	witness  bool          // takes the place of the third node
 	slowDisk bool          // see System.slowDisk
 	distance time.Duration // to the database
+	servers  int           // on the database; 0 means three
 	inject   injector
 }
 
@@ -88,7 +90,7 @@ func FindFault(name string) (Fault, error) {
 func (f Fault) Start(ctx context.Context, system System, program, dir string) (*Server, error) {
 	system.isolated, system.slowDisk = true, f.slowDisk
 	if system.Nodes == 0 {
-		return system.Sharing(clusterNodes, f.distance).Start(ctx, program, dir, false)
+		return system.Sharing(cmp.Or(f.servers, clusterNodes), f.distance).Start(ctx, program, dir, false)
 	}
 	if f.witness {
 		share := filepath.Join(dir, "witness")

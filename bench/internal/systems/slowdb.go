@@ -12,15 +12,17 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
-// DatabaseFaults returns the troubles of a PostgreSQL that is 2 ms from three servers. They also need a C compiler.
+// DatabaseFaults returns the troubles of a PostgreSQL that is 2 ms from its servers. They also need a C compiler.
 func DatabaseFaults() (all []Fault) {
 	for _, sync := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 1500 * time.Millisecond, 3 * time.Second} {
 		all = append(all, Fault{
 			Name: fmt.Sprint("commit-", sync.Seconds()), Doc: fmt.Sprintf("each fsync takes %g s", sync.Seconds()),
-			inject: func(_ context.Context, s *Server) error { return s.delayDatabaseSyncs(sync) },
+			inject: func(_ context.Context, s *Server) error { return s.DelayDatabaseSyncs(sync) },
 		})
 	}
-	all = append(all,
+	five := all[len(all)-1]
+	five.Name, five.Doc, five.servers = five.Name+"-five", five.Doc+", five servers", 5
+	all = append(all, five,
 		Fault{Name: "pause", Doc: "the disk stands still for 6 s", inject: pauseDatabase, Lasts: databasePause},
 		Fault{Name: "outage", Doc: "the database is down for 20 s", inject: crashDatabase, Lasts: databaseOutage},
 		Fault{Name: "thin-link", Doc: "one server has 256 kbit/s", inject: thinLink, Large: true},
@@ -34,23 +36,23 @@ func DatabaseFaults() (all []Fault) {
 const databasePause, databaseOutage = 6 * time.Second, 20 * time.Second
 
 func pauseDatabase(ctx context.Context, s *Server) error {
-	if err := s.delayDatabaseSyncs(time.Hour); err != nil {
+	if err := s.DelayDatabaseSyncs(time.Hour); err != nil {
 		return err
 	}
 	Sleep(ctx, databasePause)
-	return s.delayDatabaseSyncs(0)
+	return s.DelayDatabaseSyncs(0)
 }
 
 // crashDatabase first stops the disk for a moment, so that the crash meets a commit.
 func crashDatabase(ctx context.Context, s *Server) error {
-	if err := s.delayDatabaseSyncs(time.Hour); err != nil {
+	if err := s.DelayDatabaseSyncs(time.Hour); err != nil {
 		return err
 	}
 	Sleep(ctx, time.Second)
 	if err := s.pg.Kill(); err != nil {
 		return err
 	}
-	if err := s.delayDatabaseSyncs(0); err != nil {
+	if err := s.DelayDatabaseSyncs(0); err != nil {
 		return err
 	}
 	Sleep(ctx, databaseOutage-time.Second)
@@ -87,7 +89,7 @@ int fdatasync(int file) { return fsync(file); }
 // delayLink is a symbolic link whose target is the time of a sync in milliseconds.
 const delayLink = "sync-delay"
 
-// replaceSyncs makes delayDatabaseSyncs decide how long the syncs of db take, instead of the disk.
+// replaceSyncs makes DelayDatabaseSyncs decide how long the syncs of db take, instead of the disk.
 func replaceSyncs(db *launch.Postgres) error {
 	library := db.Path("slowsyncs.so")
 	cc := exec.Command("cc", "-shared", "-fPIC", fmt.Sprintf("-DDELAY=%q", db.Path(delayLink)), "-o", library, "-xc", "-")
@@ -96,7 +98,8 @@ func replaceSyncs(db *launch.Postgres) error {
 	return launch.Run(cc)
 }
 
-func (s *Server) delayDatabaseSyncs(delay time.Duration) error {
+// DelayDatabaseSyncs sets the time of each sync, in whole milliseconds. It also affects a sync in flight.
+func (s *Server) DelayDatabaseSyncs(delay time.Duration) error {
 	next := filepath.Join(s.Dir, delayLink)
 	if err := os.Symlink(fmt.Sprint(delay.Milliseconds()), next); err != nil {
 		return err

@@ -20,3 +20,16 @@ func (s System) Apart(roundTrip, syncDelay time.Duration) System {
 	s.delay, s.syncDelay = roundTrip, syncDelay
 	return s
 }
+
+// OnSlowDisk returns a system on PostgreSQL for DelayDatabaseSyncs. That needs a C compiler.
+func (s System) OnSlowDisk() System {
+	s.slowDisk = true
+	return s
+}
+
+// Copy returns the system under another name. Copies with different numbers can run at the same time.
+func (s System) Copy(name string, number int) System {
+	s.Name = name
+	s.port += 2 * number
+	return s
+}
