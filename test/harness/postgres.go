@@ -4,7 +4,9 @@ import (
 	"errors"
 	"net/url"
 	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
@@ -30,14 +32,34 @@ type Postgres struct {
 // not installed.
 func StartPostgres(t testing.TB, settings ...string) *Postgres {
 	t.Helper()
+	p := preparePostgres(t, settings)
+	if err := p.create(); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// StartSlowPostgres is StartPostgres for DelaySyncs and CutPower. It needs a C compiler.
+func StartSlowPostgres(t testing.TB) *Postgres {
+	t.Helper()
+	p := preparePostgres(t, nil)
+	if err := p.db.ReplaceSyncs(true); err != nil {
+		t.Fatal(err)
+	}
+	if err := p.create(); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// preparePostgres is newPostgres for a server that ends with the test.
+func preparePostgres(t testing.TB, settings []string) *Postgres {
+	t.Helper()
 	p, err := newPostgres(settings)
 	if err != nil {
 		t.Fatal(err)
 	}
 	endWith(t, p.db.Server, p.close)
-	if err := p.create(); err != nil {
-		t.Fatal(err)
-	}
 	return p
 }
 
@@ -86,6 +108,21 @@ func (p *Postgres) Listen(host, port string) error {
 // Kill kills all processes of the server (kill -9). The next start recovers.
 func (p *Postgres) Kill() error { return p.db.Kill() }
 
+// DelaySyncs sets the time of each sync, also of one in flight.
+func (p *Postgres) DelaySyncs(delay time.Duration) error { return p.db.DelaySyncs(delay) }
+
+// CutPower is Kill, and discards the WAL that was written but not synced.
+func (p *Postgres) CutPower() error { return p.db.CutPower() }
+
+// Succeed makes p answer at the address of a killed server, as in a failover behind one name.
+func (p *Postgres) Succeed(killed *Postgres) error {
+	address := filepath.Join(killed.Dir, postgresSocket)
+	if err := os.Remove(address); err != nil {
+		return err
+	}
+	return os.Symlink(filepath.Join(p.Dir, postgresSocket), address)
+}
+
 // URL returns the URL for keelson's data in a schema, with further parameters.
 func (p *Postgres) URL(schema string, params ...string) string {
 	return PostgresURL(p.Dir, schema, params...)
@@ -109,11 +146,7 @@ func (p *Postgres) Query(sql string) ([]string, error) {
 // StartStandby starts a server that replicates p asynchronously.
 func (p *Postgres) StartStandby(t testing.TB) *Postgres {
 	t.Helper()
-	standby, err := newPostgres(p.db.Settings)
-	if err != nil {
-		t.Fatal(err)
-	}
-	endWith(t, standby.db.Server, standby.close)
+	standby := preparePostgres(t, p.db.Settings)
 	backup := p.db.Client("pg_basebackup", "--pgdata="+standby.db.Path("data"), "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
 	if err := launch.Run(backup); err != nil {
 		t.Fatal(err)

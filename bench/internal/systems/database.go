@@ -76,7 +76,7 @@ func (s *Server) startPostgres(dir string, files map[string]string, settings ...
 	db := &launch.Postgres{Server: s.database, Bin: bin, Data: "cluster", Superuser: postgresUser, Settings: settings}
 	s.pg = db
 	if s.slowDisk {
-		if err := replaceSyncs(db); err != nil {
+		if err := db.ReplaceSyncs(false); err != nil {
 			return nil, err
 		}
 	}

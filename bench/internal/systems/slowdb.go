@@ -3,13 +3,7 @@ package systems
 import (
 	"context"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"time"
-
-	"github.com/keelson-io/keelson/internal/testaid/launch"
 )
 
 // DatabaseFaults returns the troubles of a PostgreSQL that is 2 ms from its servers. They also need a C compiler.
@@ -59,50 +53,5 @@ func crashDatabase(ctx context.Context, s *Server) error {
 	return s.pg.Start()
 }
 
-// slowSyncs is preloaded into PostgreSQL. strace would slow down all other system calls too.
-const slowSyncs = `
-#include <stdio.h>
-#include <time.h>
-#include <unistd.h>
-
-static long now(void) {
-	struct timespec t;
-	clock_gettime(CLOCK_MONOTONIC, &t);
-	return t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
-static long delay(void) {
-	char text[32] = "";
-	long ms = 0;
-	if (readlink(DELAY, text, sizeof text - 1) > 0) sscanf(text, "%ld", &ms);
-	return ms;
-}
-
-int fsync(int file) {
-	for (long began = now(), left; (left = began + delay() - now()) > 0;) usleep(1000 * (left < 50 ? left : 50));
-	return 0;
-}
-
-int fdatasync(int file) { return fsync(file); }
-`
-
-// delayLink is a symbolic link whose target is the time of a sync in milliseconds.
-const delayLink = "sync-delay"
-
-// replaceSyncs makes DelayDatabaseSyncs decide how long the syncs of db take, instead of the disk.
-func replaceSyncs(db *launch.Postgres) error {
-	library := db.Path("slowsyncs.so")
-	cc := exec.Command("cc", "-shared", "-fPIC", fmt.Sprintf("-DDELAY=%q", db.Path(delayLink)), "-o", library, "-xc", "-")
-	cc.Stdin = strings.NewReader(slowSyncs)
-	db.Env = append(os.Environ(), "LD_PRELOAD="+library)
-	return launch.Run(cc)
-}
-
 // DelayDatabaseSyncs sets the time of each sync, in whole milliseconds. It also affects a sync in flight.
-func (s *Server) DelayDatabaseSyncs(delay time.Duration) error {
-	next := filepath.Join(s.Dir, delayLink)
-	if err := os.Symlink(fmt.Sprint(delay.Milliseconds()), next); err != nil {
-		return err
-	}
-	return os.Rename(next, s.database.Path(delayLink))
-}
+func (s *Server) DelayDatabaseSyncs(delay time.Duration) error { return s.pg.DelaySyncs(delay) }
