@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -97,6 +98,9 @@ func (c *cell) measure(ctx context.Context, r *running, l load, window time.Dura
 	c.cpu = append(c.cpu, float64((after.CPU-before.CPU).Microseconds())/float64(u.All))
 	c.memory = append(c.memory, float64(after.RSS)/(1<<20))
 	c.failed += u.Failed
+	if u.Err != nil {
+		fmt.Fprintf(os.Stderr, "%s has failed %d writes, the last with: %v\n", r.Name, u.Failed, u.Err)
+	}
 	return cmp.Or(ctx.Err(), beforeErr, afterErr)
 }
 

@@ -107,7 +107,7 @@ func (s *Server) startAll(ctx context.Context) error {
 // startBelow starts the database, if the system needs one, and returns the places for the
 // files of its processes.
 func (s *Server) startBelow(data string) (places []place, err error) {
-	first := place{data: data, socket: filepath.Join(s.Dir, "client.sock"), postgres: postgresDir(data)}
+	first := place{data: data, socket: filepath.Join(s.Dir, "client.sock"), postgres: postgresDir(data), sharing: s.instances}
 	networks, err := s.startNetworks(max(s.Nodes, s.instances, 1))
 	if err != nil {
 		return nil, err

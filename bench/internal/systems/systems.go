@@ -66,6 +66,7 @@ type place struct {
 	socket   string
 	postgres string    // PostgreSQL's host:port, or the directory of its socket
 	mariadb  string    // MariaDB's host:port, or its socket
+	sharing  int       // the number of instances on that database; 0 means 1
 	node     *node     // of a cluster, or nil
 	tenant   string    // ends the name of a tenant's own database
 	network  namespace // the zero value: that of this program
@@ -175,7 +176,7 @@ func postgresSystems(name, how string, instances int, delay time.Duration) []Sys
 					"--listen-address", "unix://" + p.socket, "--metrics-bind-address", "0", "--endpoint", postgresURL(p.postgres, "kine"+p.tenant),
 					// Without a limit, kine opens more than the 100 connections that
 					// PostgreSQL accepts, and fails.
-					"--datastore-max-open-connections", strconv.Itoa(90 / instances),
+					"--datastore-max-open-connections", strconv.Itoa(90 / max(p.sharing, 1)),
 				}
 			},
 		},

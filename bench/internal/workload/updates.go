@@ -25,6 +25,7 @@ type Updates struct {
 	Completed int               // between From and Till
 	All       int
 	Failed    int
+	Err       error // of the last failed write
 }
 
 // Arrive starts writes at random times and on random servers, without waiting for earlier ones. The seed decides both.
@@ -70,6 +71,7 @@ func (u *Updates) write(ctx context.Context, server int) {
 	}
 	if err != nil {
 		u.Failed++
+		u.Err = err
 		return
 	}
 	if ended.After(u.From) && ended.Before(u.Till) {
