@@ -59,6 +59,19 @@ func (d database) loadPipelined(t *testing.T, url string) (p pipelined) {
 	return p
 }
 
+// wholeTail returns all batches after a position.
+func wholeTail(t *testing.T, log eventlog.Log, after eventlog.Position) (all []eventlog.Batch) {
+	t.Helper()
+	for {
+		batches, err := log.Tail(t.Context(), after+eventlog.Position(len(all)), math.MaxInt)
+		testaid.Must(t, err)
+		if len(batches) == 0 {
+			return all
+		}
+		all = append(all, batches...)
+	}
+}
+
 // putsAt returns a batch that creates keys after head.
 func putsAt(head eventlog.Head, keys ...string) *eventlog.Batch {
 	b := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position}
@@ -133,14 +146,13 @@ func TestRebasedRows(t *testing.T) {
 					if !errors.Is(err, eventlog.ErrStale) {
 						t.Fatalf("from %+v to %+v: %v", base, head, err)
 					}
-					_, err = log.Tail(ctx, base.Position, math.MaxInt)
-					testaid.Must(t, err)
+					wholeTail(t, log, base.Position)
 					continue
 				}
 				testaid.Must(t, err)
-				read, err := other.Tail(ctx, base.Position, math.MaxInt)
-				if err != nil || !reflect.DeepEqual(read, stored) || read[len(read)-1].ID != own.ID {
-					t.Fatalf("stored %+v\nread %+v, %v", stored, read, err)
+				read := wholeTail(t, other, base.Position)
+				if !reflect.DeepEqual(read, stored) || read[len(read)-1].ID != own.ID {
+					t.Fatalf("stored %+v\nread %+v", stored, read)
 				}
 				head = headOf(&read[len(read)-1])
 			}
@@ -188,6 +200,7 @@ func TestRebaseTerms(t *testing.T) {
 				c.change(&missed.Records[0])
 			}
 			testaid.Must(t, p.survivor.Append(ctx, missed))
+			p.exec(t, "UPDATE NAME.reader SET seq = 2 WHERE instance = '+'") // as its announcement does
 			_, err := log.Head(ctx)
 			testaid.Must(t, err)
 			p.exec(t, c.sql)

@@ -39,8 +39,7 @@ func putInTurn(ctx context.Context, log eventlog.Log, after eventlog.Position, k
 
 func keysOf(t *testing.T, log eventlog.Log) (keys []string) {
 	t.Helper()
-	batches, err := log.Tail(t.Context(), 0, 1000)
-	testaid.Must(t, err)
+	batches := wholeTail(t, log, 0)
 	for _, b := range batches {
 		keys = append(keys, string(b.Records[0].Key))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -68,3 +69,9 @@ func (l *Log) Deallocate(ctx context.Context) (prepared bool, err error) {
 
 // Disconnect closes the connections of the pool.
 func (l *Log) Disconnect() { l.pool.Reset() }
+
+// Pipeline returns the way in which a server appends.
+func (l *Log) Pipeline() sqllog.Pipeline { return l.pipeline() }
+
+// PendingLock returns the advisory lock that the flush of a position holds.
+func PendingLock(schema string, position int64) int64 { return pendingLock(schema) ^ position }
