@@ -126,7 +126,11 @@ func (b *backend) Serving(ctx context.Context) (*store.Store, error) {
 // load builds the index from the data and whatever lives on it.
 func (b *backend) load(ctx context.Context) error {
 	g := b.newest()
-	if err := g.load(ctx); err != nil {
+	err := g.load(ctx)
+	for errors.Is(err, pipeline.ErrDropped) { // the database has crashed before the newest batches were durable
+		err = g.load(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	access := g.store.Auth()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -25,7 +24,7 @@ const (
 )
 
 // Load implements eventlog.Log. It does not read values. All records come from one state of
-// the database, whatever is appended or deleted meanwhile.
+// the database, whatever is appended or deleted meanwhile. After a pipeline.ErrDropped, it may be called again.
 func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	if err := l.Ready(ctx); err != nil {
 		return eventlog.Head{}, err
@@ -55,9 +54,10 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	}
 	l.observeHead(ld.head)
 	l.delivered(ld.Head)
-	if err := l.proveDurable(ctx, ld.Head); errors.Is(err, pipeline.ErrDropped) {
-		return eventlog.Head{}, l.Unavailable(err)
-	} else if err != nil {
+	if err := l.proveDurable(ctx, ld.Head); err != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.seen = sharedlog.Past{}
 		return eventlog.Head{}, err
 	}
 	l.mu.Lock()
