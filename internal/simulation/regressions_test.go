@@ -42,6 +42,7 @@ var regressions = map[string]string{
 	"lost founder": "6015 lost-disks:827395 grow:27310 dead-disks:70688 purge:827255 bucket-away:173059 " +
 		"+lost-disks:721539 +lost-disks:465570 +replace:227408",
 	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",
+	"short-lived server": "6165 bucket-away:613012 lost-machines:995723 lost-machines:162464 rollback:626002 lost-machines:183617",
 }
 
 func TestRegressions(t *testing.T) {

@@ -2,6 +2,7 @@ package lineage
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"time"
 
@@ -119,14 +120,45 @@ func (c Catalog) usedAfter(series string, r Record) bool {
 // successor returns the record of the data that has taken the place of a series, if any has. That data came from
 // the series or replaced it, and the series has not been used since. Whether the machine is the same does not matter.
 func (c Catalog) successor(series string) Record {
-	writers := c.filter(func(r Record) bool { return r.Series == series })
-	for _, r := range c.Records {
-		follows := r.Parent == series || r.Replaces == series || writers.Own(r.Writer).Exists()
-		if follows && r.Series != series && !c.isDrill(r.Series) && !c.usedAfter(series, r) && !c.isBehind(r.Series, series) {
-			return r
-		}
+	for r := range c.successors(series) {
+		return r
 	}
 	return Record{}
+}
+
+// successors yields each record that qualifies as the successor, the oldest first. A backup can be restored more than once.
+func (c Catalog) successors(series string) iter.Seq[Record] {
+	return func(yield func(Record) bool) {
+		writers := c.filter(func(r Record) bool { return r.Series == series })
+		for _, r := range c.Records {
+			follows := r.Parent == series || r.Replaces == series || writers.Own(r.Writer).Exists()
+			succeeds := follows && r.Series != series && !c.isDrill(r.Series) && !c.usedAfter(series, r) && !c.isBehind(r.Series, series)
+			if succeeds && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// viableStores is Stores without the dead ends, whose records would otherwise make a location look shared forever.
+func (c Catalog) viableStores() Records { return slices.DeleteFunc(c.Stores(), c.isDeadEnd) }
+
+// isDeadEnd reports whether a store has no backup, and its source has continued in other data, which has been backed up since.
+// The source's backups are then outdated. A reset is no dead end, since it has discarded that data on purpose.
+func (c Catalog) isDeadEnd(store Record) bool {
+	source, reset := c.Resolve(store.Series)
+	if !source.Exists() || source.Series == store.Series || reset {
+		return false
+	}
+	line := []string{source.Series}
+	for i := 0; i < len(line); i++ {
+		for r := range c.successors(line[i]) {
+			if !slices.Contains(line, r.Series) {
+				line = append(line, r.Series)
+			}
+		}
+	}
+	return slices.ContainsFunc(line[1:], func(series string) bool { return c.Newest(series).After(store.Since) })
 }
 
 // RanBesideOriginal reports whether r is of a restored copy whose original has continued.

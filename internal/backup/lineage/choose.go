@@ -70,7 +70,7 @@ func (c Catalog) Choose(w Writer) Choice {
 	if _, reset := c.Resolve(c.Own(w).Series); reset {
 		return Choice{Reset: true}
 	}
-	all := c.choices(w, c.Stores())
+	all := c.choices(w, c.viableStores())
 	if len(all) == 0 { // whatever the records say, a location with backups never passes for an empty one
 		all = c.choices(w, c.Records)
 	}
@@ -93,7 +93,7 @@ func (c Catalog) Choose(w Writer) Choice {
 // A store that w's reset has discarded does not count.
 func (c Catalog) OtherStore(w Writer, id string) Record {
 	own := c.Own(w)
-	for _, store := range c.Stores() {
+	for _, store := range c.viableStores() {
 		r, _ := c.Resolve(store.Series)
 		_, ships := c.TimelineOf(r)
 		// After a reset, other snapshots raise no alarm, but a continuous backup takes only one store.

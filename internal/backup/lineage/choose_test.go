@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -82,6 +83,44 @@ func TestChoose(t *testing.T) {
 	}
 	if got := afterA().runs(siteB, dataB, 0).catalog().Choose(siteB); !got.Stranger {
 		t.Errorf("a site without a backup: %+v", got)
+	}
+}
+
+// TestChooseAfterShortLivedStore: a store that is lost before its first backup stays in the records for good.
+func TestChooseAfterShortLivedStore(t *testing.T) {
+	const several = "several"
+	again, stranger := RestoredName(dataA), machine("d", "/data")
+	lost := func() *story { return afterA().runs(siteB, restoredA, 0) }
+	forked := func() *story { return afterA().runs(siteC, again, 1) }
+	for name, c := range map[string]struct {
+		story *story
+		want  string
+	}{
+		"the next has a backup":         {lost().runs(siteC, again, 1), again},
+		"the next has none":             {lost().runs(siteC, again, 0), dataA},
+		"the next restores its own":     {lost().runs(siteC, again, 1).runs(siteC, RestoredName(again), 0), again},
+		"the next is reset":             {lost().runs(siteC, again, 0).runs(siteC, resetData, 1), resetData},
+		"the next is a drill":           {lost().runs(siteC, again, 1).drilled(), dataA},
+		"beside another site":           {lost().runs(siteC, dataB, 1), several},
+		"the site has outlived it":      {forked().runs(siteB, restoredA, 0).saves(again, 1), again},
+		"it may have replaced the site": {forked().runs(siteB, restoredA, 0), several},
+		"its source has later writes":   {forked().saves(dataA, 1).runs(siteB, restoredA, 0).saves(again, 1), several},
+		"it was a reset":                {afterA().runs(siteA, resetData, 0).runs(siteC, again, 1), several},
+	} {
+		got := c.story.catalog().Choose(stranger)
+		if len(got.Rivals) > 0 {
+			got.Series = several
+		}
+		if got.Series != c.want {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+	c := lost().runs(siteC, again, 1).catalog()
+	if other := c.OtherStore(siteC, again); other.Exists() {
+		t.Errorf("it counts as another store: %+v", other)
+	}
+	if got := c.Sources(stranger, OrphanName()); !slices.Equal(got, []string{again}) {
+		t.Errorf("a snapshot of unknown origin comes from %q", got)
 	}
 }
 

@@ -49,7 +49,7 @@ func (c Catalog) MayContinue(r Record, series string, purged time.Time) bool {
 func (c Catalog) Sources(w Writer, restored string) (all []string) {
 	found := c.filter(func(r Record) bool { return r.Series != restored && w.Is(r.Writer) })
 	if len(found) == 0 {
-		found = c.Stores().filter(func(r Record) bool { return r.Series != restored && !c.RanBesideOriginal(r) })
+		found = c.viableStores().filter(func(r Record) bool { return r.Series != restored && !c.RanBesideOriginal(r) })
 		if len(found) > 1 {
 			return nil
 		}
