@@ -190,20 +190,7 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 	if p.Witness != nil && !noWitness {
 		asking.Go(func() { w = p.testWitness(reading, periodic) })
 	}
-	if p.TokenIDs != nil {
-		self.TokenIDs = p.TokenIDs()
-	}
-	if p.Formation != nil {
-		self.ClusterSize, self.Rival = p.Formation()
-		self.History, self.MovedTo = p.History(), p.MovedTo()
-		self.Departures = p.Departures()
-		for _, id := range p.Newest() {
-			self.Newest = append(self.Newest, fmt.Sprintf("%x", id))
-		}
-	}
-	if p.RivalWrites != nil {
-		self.RivalWrites = p.RivalWrites(reading)
-	}
+	p.addMembership(reading, &self)
 	self.TimeRead(reading, p.fence)
 	if p.Roster != nil && self.Serving { // before the metrics, which it updates
 		addLogin(reading, &r, &self, p.Roster())
@@ -230,6 +217,24 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 		r.hideLocations()
 	}
 	return &r, nil
+}
+
+// addMembership adds the facts that only a node of a cluster has.
+func (p *Reporter) addMembership(ctx context.Context, n *Node) {
+	if p.TokenIDs != nil {
+		n.TokenIDs = p.TokenIDs()
+	}
+	if p.Formation != nil {
+		n.ClusterSize, n.Rival = p.Formation()
+		n.History, n.MovedTo = p.History(), p.MovedTo()
+		n.Departures = p.Departures()
+		for _, id := range p.Newest() {
+			n.Newest = append(n.Newest, fmt.Sprintf("%x", id))
+		}
+	}
+	if p.RivalWrites != nil {
+		n.RivalWrites = p.RivalWrites(ctx)
+	}
 }
 
 func (p *Reporter) addProgress(n *Node) {

@@ -94,7 +94,9 @@ func newStatus(environ []string) *cobra.Command {
 	}
 	f := addFlags(cmd, reportTimeout)
 	cli.AddOutput(cmd, &f.output)
-	acknowledge := cmd.Flags().Bool("acknowledge", false, "accept an automatic restore, a rollback or a shared backup location, so that it is no longer reported, disarm an alarm NOSPACE that does not clear by itself, and forget the backup retentions of a database's stopped servers")
+	acknowledge := cmd.Flags().Bool("acknowledge", false,
+		"accept an automatic restore, a rollback or a shared backup location, so that it is no longer reported, "+
+			"disarm an alarm NOSPACE that does not clear by itself, and forget the backup retentions of a database's stopped servers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		p, err := f.prober(cmd.Context(), cmd, environ)
 		if err != nil {
