@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/archive"
 )
 
 func TestRetentionsOf(t *testing.T) {
@@ -57,4 +62,56 @@ func TestRetentionOfReturningNode(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
+}
+
+// blobTable is the table in which the servers of a shared database store their retentions.
+type blobTable struct {
+	archive.Blobs
+	names map[string]int64
+}
+
+func (b blobTable) List(context.Context) (map[string]int64, error) { return maps.Clone(b.names), nil }
+
+func (b blobTable) Put(_ context.Context, name string, _ []byte) error {
+	b.names[name] = 1
+	return nil
+}
+
+func (b blobTable) Delete(_ context.Context, names ...string) error {
+	maps.DeleteFunc(b.names, func(name string, _ int64) bool { return slices.Contains(names, name) })
+	return nil
+}
+
+// TestRetentionOfCrashedInstance: a crashed server may restart, so its retention counts until it has left the roster
+// and the operator acknowledges that.
+func TestRetentionOfCrashedInstance(t *testing.T) {
+	db, crashed := blobTable{names: map[string]int64{}}, Node{Name: "default", Host: "a", Role: Instance}
+	entry := driver.Instance{ID: "a", Silent: time.Minute, Facts: []byte(`{"name":"default","host":"a","state":"up","complete":true}`)}
+	roster := fixedRoster{all: []driver.Instance{{ID: "self"}, entry}}
+	p := &Reporter{Self: Node{Name: "default", Host: "b", Role: Instance}, Roster: func() driver.Roster { return roster }}
+	start := func(n Node, count int) protection.Kept {
+		record := protection.InDatabase(db, n.RetentionKey(), func() bool { return true })
+		known, err := record(t.Context(), protection.Own{Keeps: protection.Retention{Count: count}}, false)
+		testaid.Must(t, err)
+		return known.Others
+	}
+	acknowledge := func() {
+		running, err := p.Running(t.Context())
+		testaid.Must(t, err)
+		testaid.Must(t, protection.Forget(t.Context(), db, running))
+	}
+	expect := func(when string, want int) {
+		t.Helper()
+		if got := start(p.Self, 2)[crashed.RetentionKey()].Count; got != want {
+			t.Errorf("%s: it keeps %d snapshots, want %d", when, got, want)
+		}
+	}
+	start(crashed, 30)
+	expect("after the crash", 30)
+	acknowledge()
+	expect("acknowledged while it may restart", 30)
+	roster.all = roster.all[:1]
+	expect("it has left the roster", 30)
+	acknowledge()
+	expect("acknowledged after that", 0)
 }
