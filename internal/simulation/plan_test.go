@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/server/v3/storage/wal"
+
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -81,6 +83,7 @@ func (w *world) exit(o outcome) {
 // play is the main function of a child.
 func play(t *testing.T, p plan, dir string) {
 	system.Forbid()
+	wal.SegmentSizeBytes = 512 << 10 // each start reads and allocates whole segments
 	packaged, today := string(must(os.ReadFile(testaid.Path("packaging/keelson.yaml")))), time.Now().Round(0)
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(today)) // the times of files are real
