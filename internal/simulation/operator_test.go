@@ -206,6 +206,9 @@ func (w *world) settle() {
 			}
 			acted = time.Now().Add(-patience / 2)
 		}
+		if shown == string(health.CodeCrashLoop) { // it clears after ten minutes, and each survey costs CPU time
+			w.sleep(patience)
+		}
 	}
 }
 

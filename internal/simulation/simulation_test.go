@@ -90,7 +90,10 @@ func explore(t *testing.T, seed, count uint64) {
 				if known := findKnown(r); known != nil {
 					t.Logf("after %d incidents, seed %d has found %s: %s", played, p.seed, known.name, r.played)
 				} else if r.Rule != "" {
+					t.Logf("after %d incidents, seed %d has broken the rule that %s: %s", played, p.seed, r.Rule, r.played)
 					failed = cmp.Or(failed, r)
+				} else {
+					t.Logf("seed %d is clean: %d incidents in %v of CPU time", p.seed, len(r.played.steps), r.cpu.Round(time.Second/10))
 				}
 				mu.Unlock()
 			}
@@ -115,13 +118,30 @@ type result struct {
 
 var progress = regexp.MustCompile(`(?m)=== (\d+ .*)$`)
 
+// silenceLimit is how long a child may print nothing before it counts as hung. On a busy machine, a whole plan can take longer.
+const silenceLimit = 15 * time.Minute
+
+// watchedOutput collects a child's output, and restarts a timer at each write.
+type watchedOutput struct {
+	text    []byte
+	silence *time.Timer
+}
+
+func (o *watchedOutput) Write(p []byte) (int, error) {
+	o.silence.Reset(silenceLimit)
+	o.text = append(o.text, p...)
+	return len(p), nil
+}
+
 func run(t *testing.T, p plan) *result {
 	dir := must(os.MkdirTemp(cmp.Or(os.Getenv("KEELSON_LOGS"), fastDir()), "sim"))
 	if os.Getenv("KEELSON_LOGS") == "" {
 		defer os.RemoveAll(dir)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute) // only a deadlock takes that long
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	out := &watchedOutput{silence: time.AfterFunc(silenceLimit, cancel)}
+	defer out.silence.Stop()
 	child := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$")
 	child.Cancel = func() error { return child.Process.Signal(syscall.SIGQUIT) } // it then prints its goroutines
 	child.Env = []string{
@@ -129,11 +149,12 @@ func run(t *testing.T, p plan) *result {
 		"AWS_ENDPOINT_URL_S3=http://" + bucketAddress, "AWS_REGION=local", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b",
 		"AWS_EC2_METADATA_DISABLED=true",
 	}
-	out, err := child.CombinedOutput()
+	child.Stdout, child.Stderr = out, out
+	err := child.Run()
 	if child.ProcessState == nil {
 		testaid.Must(t, err)
 	}
-	steps, last, _ := bytes.Cut(out, []byte(outcomePrefix))
+	steps, last, _ := bytes.Cut(out.text, []byte(outcomePrefix))
 	r := &result{transcript: string(steps), cpu: child.ProcessState.UserTime() + child.ProcessState.SystemTime()}
 	if err != nil || json.Unmarshal(last, &r.outcome) != nil {
 		r.outcome = outcome{Played: strconv.FormatUint(p.seed, 10), Rule: ruleCrash, Text: child.ProcessState.String()}
