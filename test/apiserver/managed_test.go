@@ -2,8 +2,12 @@ package apiserver
 
 import (
 	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
 	"sync"
 	"testing"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -74,6 +78,47 @@ func testManaged(t *testing.T, socketDir func(*harness.Postgres) string) {
 	// A new control plane has no cache that could hide a loss.
 	for _, c := range []*cluster{busy, quiet, start("new")} {
 		acked.verify(t, c.client.CoreV1().ConfigMaps(ns))
+	}
+}
+
+// TestSlowCommitsKeepLeadership: three servers write to a PostgreSQL whose syncs take 2 s. The controller manager gives each
+// renewal of its lease 5 s, which is enough for the sync in flight and its own, but not for a turn of each server.
+func TestSlowCommitsKeepLeadership(t *testing.T) {
+	tier.Scheduled(t, "managed")
+	db := harness.StartSlowPostgres(t)
+	url := harness.PostgresURL(harness.StartProxy(t, db.Dir).Dir, "keelson")
+	var servers []*harness.Server
+	for _, name := range []string{"a", "b", "c"} {
+		servers = append(servers, harness.StartServer(t, harness.Keelson, "--name", name, "--datastore", url))
+	}
+	c := startOn(t, servers[0])
+	manager := c.startControllers(t, "--leader-elect=true")
+	c.awaitRenewals(t, manager, 2)
+
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for _, server := range servers {
+		for range 4 {
+			writers.Go(func() { writeOccasionally(ctx, t, server) })
+		}
+	}
+	testaid.Must(t, db.DelaySyncs(2*time.Second))
+	c.awaitRenewals(t, manager, 10) // four times the duration of the lease
+	testaid.Must(t, db.DelaySyncs(0))
+}
+
+// writeOccasionally stands for the kubelets and controllers of a server's kube-apiserver.
+func writeOccasionally(ctx context.Context, t *testing.T, server *harness.Server) {
+	for ; ctx.Err() == nil; time.Sleep(rand.N(time.Second)) {
+		put := fmt.Sprintf(`{"key": "%016x"}`, rand.Uint64()) // hexadecimal digits are valid base64
+		status, body, err := server.Do(ctx, http.MethodPost, "/v3/kv/put", put)
+		timedOut := status == http.StatusServiceUnavailable // it has no deadline, so the server's own limit applies
+		if status != http.StatusOK && !timedOut && ctx.Err() == nil {
+			t.Errorf("a put: %d %s %v", status, body, err)
+			return
+		}
 	}
 }
 
