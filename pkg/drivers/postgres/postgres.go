@@ -148,10 +148,17 @@ func newLog(set *settings, opt Options) *Log {
 }
 
 // depth returns how many batches may await their flush. Each takes a connection.
-func (s *settings) depth() int { return min(int(s.pool.MaxConns)/2, maxDepth) }
+func (s *settings) depth() int {
+	conns := int(s.pool.MaxConns)
+	return min(max(conns/2, conns-otherConns), maxDepth)
+}
 
-// maxDepth makes a write wait for a fraction of a commit at most before it is sent.
-const maxDepth = 8
+const (
+	// maxDepth lets a server that gets ten writes during a commit send nearly each of them at once.
+	maxDepth = 12
+	// otherConns is the part of the default pool that flushes leave alone.
+	otherConns = 8
+)
 
 func (l *Log) pipeline() sqllog.Pipeline { return l.core.Pipeline(l.set.depth()) }
 

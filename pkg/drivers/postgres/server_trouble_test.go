@@ -122,7 +122,7 @@ func TestTooManyConnections(t *testing.T) {
 	execSQL(t, "ALTER ROLE few CONNECTION LIMIT 100")
 	head := eventlog.Head{}
 	sharedtest.AppendPut(t, log, &head, "a")
-	if stats := log.Stats(); stats.Opened < 2 || stats.MaxConns != 16 || stats.Acquires == 0 {
+	if stats := log.Stats(); stats.Opened < 2 || stats.MaxConns != 20 || stats.Acquires == 0 {
 		t.Errorf("Stats: %+v", stats)
 	}
 }

@@ -22,7 +22,7 @@ import (
 const DefaultSchema = "keelson"
 
 const (
-	defaultConns = 2 * maxDepth
+	defaultConns = maxDepth + otherConns
 	minConns     = sqllog.MinConns
 
 	connectTimeout = 5 * time.Second // for each host

@@ -29,9 +29,6 @@ const (
 
 	// borrowerTrips is how many round trips the committer waits for a borrower.
 	borrowerTrips = 4
-
-	// growPause is how long the committer makes do with its connections after the database has refused another one.
-	growPause = time.Second
 )
 
 // warmPool is a pool from which the committer keeps one connection.
@@ -48,9 +45,10 @@ type warmPool struct {
 	closed    bool          // mu
 	reuses    int64         // mu
 
-	flushes   map[*flush]bool // mu; each has a connection
-	freed     chan struct{}   // mu; closed when one of them ends; nil while nobody waits
-	growAfter time.Time       // mu; no connection is opened for the committer before
+	flushes map[*flush]bool // mu; each has a connection
+	changed chan struct{}   // mu; closed when one of them ends, or the pool has grown; nil while nobody waits
+	growing bool            // mu; a connection is being opened for the committer
+	refused time.Time       // mu; when the database last refused a connection
 }
 
 // with runs fn with a tested connection.
@@ -74,83 +72,10 @@ func (p *warmPool) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 	return fn(c.Conn())
 }
 
-// releaseAfterFlush reads the result of c's flush in the background.
-func (p *warmPool) releaseAfterFlush(c *pgxpool.Conn) {
-	s := sessionOf(c.Conn())
-	f := s.flush
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if c == p.kept {
-		p.giveUp()
-	}
-	if p.flushes[f] = true; p.closed {
-		f.Cancel()
-	}
-	go func() { // Close waits for its connection
-		defer close(f.Done)
-		f.end()
-		s.flush = nil
-		s.touch()
-		p.release(c, true)
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.flushes, f)
-		p.wakeCommitter()
-	}()
-}
-
-// wakeCommitter ends awaitFlush. The caller holds mu.
-func (p *warmPool) wakeCommitter() {
-	if p.freed != nil {
-		close(p.freed)
-		p.freed = nil
-	}
-}
-
-// awaitFlush waits while flushes have all open connections. It opens another one meanwhile, which may take longer than they do,
-// or be refused.
-func (p *warmPool) awaitFlush(ctx context.Context) {
-	p.mu.Lock()
-	if len(p.flushes) == 0 || p.kept != nil || p.Stat().IdleConns() > 0 {
-		p.mu.Unlock()
-		return
-	}
-	if p.freed == nil {
-		p.freed = make(chan struct{})
-	}
-	freed := p.freed
-	if now := time.Now(); now.After(p.growAfter) {
-		p.growAfter = now.Add(connectTimeout)
-		go p.grow()
-	}
-	p.mu.Unlock()
-	select {
-	case <-freed:
-	case <-ctx.Done():
-	}
-}
-
-// grow adds an idle connection. Close ends it.
-func (p *warmPool) grow() {
-	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
-	defer cancel()
-	c, err := p.Pool.Acquire(ctx)
-	if err == nil {
-		p.release(c, true)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.growAfter = time.Now().Add(growPause)
-	if err == nil {
-		p.growAfter = time.Time{}
-		p.wakeCommitter()
-	}
-}
-
 func (p *warmPool) acquire(ctx context.Context, committer bool) (*pgxpool.Conn, error) {
 	if committer {
 		p.awaitBorrower()
-		p.awaitFlush(ctx)
+		p.awaitRoom(ctx)
 	}
 	if c := p.take(committer); c != nil {
 		if p.test(ctx, c.Conn(), 0) {
@@ -173,6 +98,7 @@ func (p *warmPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.giveUp() // the database may allow no further connection
+	p.refused = time.Now()
 	return nil, withoutTLSProbe(err)
 }
 
