@@ -83,19 +83,7 @@ const maxLinger = 5 * time.Millisecond
 // linger gives the clients of a batch that took this long a moment to join the next one. Otherwise
 // two groups of busy clients would alternate, and each write would take two round trips.
 func (s *Store) linger(expected int, took time.Duration) {
-	switch {
-	case s.opt.AppendInTurn != nil && s.contention.slow():
-		s.awaitStragglers()
-	case expected <= 2:
-	case s.rebases() && s.contention.lingering.try():
+	if expected > 2 && s.rebases() && s.contention.lingering.try() {
 		s.contention.lingering.note(s.queue.await(expected, min(took/2, maxLinger)))
-	}
-}
-
-// awaitStragglers precedes a slow commit to a shared database. The end of the previous one has released its clients
-// and its server's housekeeping. Whatever they send at once can share this commit's fsync.
-func (s *Store) awaitStragglers() {
-	if s.contention.slow() {
-		time.Sleep(min(s.contention.commit/16, 100*time.Millisecond))
 	}
 }

@@ -108,7 +108,6 @@ func (s *Store) launchAfter(ctx context.Context, others *missed, own *flight, ba
 
 // extend adds the requests that have arrived while g waited, and spares them a whole round.
 func (s *Store) extend(g *group) {
-	s.awaitStragglers()
 	if more, _ := s.queue.take(); len(more) > 0 { // commitLoop gets the error again
 		g.requests = append(g.requests, more...)
 		g.fence, g.trace = -1, newBatchTrace(g.requests)

@@ -21,6 +21,12 @@
 // batch durable. The lock on the head row orders the appenders of all instances, so
 // positions and seqs have no gaps in commit order.
 //
+// # Provisional batches
+//
+// On PostgreSQL, a server's append commits without waiting for the disk, so the lock is free at once. A flush in the same
+// round trip then waits (pipeline.go). Until a flush, an announcement or a commit of the reader has shown that a batch is durable,
+// Tail does not return it, and losing it is no loss. The committer gets such batches from its turns and rebases, and awaits each.
+//
 // # Turns
 //
 // The loser of that comparison must read before it tries again, so it would lose to a busy
@@ -30,14 +36,14 @@
 //	               the store evaluates its requests on top of them
 //	round trip 2   compare and append, COMMIT
 //
-// The lock is held for one round trip and the commit. It only provides fairness: the append
+// The lock is held for one round trip, and on MySQL for the commit. It only provides fairness: the append
 // still compares, so instances that take no turns remain safe beside those that do.
 //
 // # Rebasing
 //
 // On PostgreSQL, most batches need no turn. One round trip queues for the same lock, checks that
 // the missed batches have changed only other keys, appends after them, returns them and commits
-// (rebase.go). The lock is held for the commit alone.
+// (rebase.go). The lock is held for that statement alone.
 //
 // # Slow instances
 //

@@ -19,9 +19,8 @@
 //
 // # Durability
 //
-// Nothing is appended with synchronous_commit=off. A batch survives the loss of the primary
-// only if there is a synchronous standby. A batch is then shown only when it is known to be
-// there: commit.go says how.
+// A server's appends commit without waiting, and a flush waits for each (flush.go). A batch is shown only when it is known to be
+// durable: commit.go and marker.go say how. It survives the loss of the primary only if there is a synchronous standby.
 //
 // # Limits
 //
