@@ -19,7 +19,7 @@ import (
 // ErrDropped means that a provisional batch is not in the log, and never will be. It is an eventlog.ErrStale.
 var ErrDropped = eventlog.Sentinel("the batch was dropped before it was durable", eventlog.ErrStale)
 
-// Log is the way to append to an eventlog.Log without waiting. It has one user, who calls eventlog.Log.Tail only after Rewind.
+// Log is the way to append to an eventlog.Log without waiting. It has one user, who reads the tail only while no batch is provisional.
 //
 // If the log also has an eventlog.TurnFunc or a rebase.Func, those count as Send: their own batch and the missed ones are provisional.
 type Log interface {

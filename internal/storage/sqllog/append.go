@@ -113,7 +113,8 @@ func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
 		l.unsent.Store(nil)
 	}
 	// Reads and probes pass while a database refuses only writes, so nothing else would show it.
-	if !errors.Is(err, eventlog.ErrStale) {
+	// Await reports the success of a provisional batch.
+	if pending := err == nil && l.provisional.oldest() != nil; !pending && !errors.Is(err, eventlog.ErrStale) {
 		l.reportJob(ctx, jobs.Write, err)
 	}
 	return err

@@ -2,9 +2,11 @@ package sqllog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -51,10 +53,15 @@ func (p Pipeline) Await(ctx context.Context, batch *eventlog.Batch) error {
 	if b == nil || b.place.ID != batch.ID {
 		return l.Fail(fmt.Errorf("batch %d is not the oldest provisional one", batch.Position()))
 	}
+	var err error
 	if !l.awaitWord(ctx, b) {
-		if err := l.lookUp(ctx, b); err != nil {
-			return err
-		}
+		err = l.lookUp(ctx, b)
+	}
+	if !errors.Is(err, pipeline.ErrDropped) {
+		l.reportJob(ctx, jobs.Write, err)
+	}
+	if err != nil {
+		return err
 	}
 	l.delivered(b.place)
 	l.provisional.removeOldest()

@@ -37,3 +37,26 @@ func TestLookupFailsWriteJob(t *testing.T) {
 		return errors.Is(err, postgres.ErrUnavailable) && strings.Count(err.Error(), "synchronous standby, check that it is running") == 1
 	})
 }
+
+// TestAwaitFailsWriteJob: without its standby, a database still takes provisional batches. That must not pass for health.
+func TestAwaitFailsWriteJob(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	s := newReplicated(t)
+	pipe := s.open("await", 2*time.Second).Pipeline()
+	s.standby(false)
+	monitor := jobs.NewMonitor(sharedtest.Quiet())
+	monitor.SetGrace(0)
+	ctx, first := monitor.Context(t.Context()), putAt(1, "a")
+	testaid.Must(t, pipe.Send(ctx, first))
+	if err := pipe.Await(ctx, first); err == nil || !strings.Contains(err.Error(), "synchronous standby") {
+		t.Fatalf("Await: %v", err)
+	}
+	testaid.Must(t, pipe.Send(ctx, putAt(2, "b")))
+	if monitor.Check(false) == nil {
+		t.Error("the health check passes")
+	}
+	s.standby(true)
+	testaid.Eventually(t, "the batch is durable", func() bool { return pipe.Await(ctx, first) == nil })
+	testaid.Must(t, monitor.Check(false))
+}
