@@ -36,15 +36,9 @@ func (l *rebasingLog) rebase(ctx context.Context, b *eventlog.Batch, terms rebas
 	if err != nil {
 		return nil, err
 	}
-	records := 0
-	for _, other := range missed {
-		for _, r := range other.Records {
-			records++
-			terms.Headroom -= rebase.Overhead + int64(len(r.Key)+len(r.Value))
-			if r.Kind > eventlog.KindDelete || terms.Headroom <= 0 || slices.ContainsFunc(terms.Keys, func(k []byte) bool { return bytes.Equal(k, r.Key) }) {
-				return nil, eventlog.ErrStale
-			}
-		}
+	records, ok := passes(terms, missed)
+	if !ok {
+		return nil, eventlog.ErrStale
 	}
 	moved := rebase.Move(b, len(missed), records)
 	if l.commit != nil {
@@ -55,6 +49,21 @@ func (l *rebasingLog) rebase(ctx context.Context, b *eventlog.Batch, terms rebas
 	}
 	l.moved.Add(int64(min(records, 1)))
 	return append(missed, moved), nil
+}
+
+// passes reports whether a batch with these terms may follow missed, and counts their records.
+func passes(terms rebase.Terms, missed []eventlog.Batch) (records int, ok bool) {
+	for _, other := range missed {
+		for _, r := range other.Records {
+			records++
+			terms.Headroom -= rebase.Overhead + int64(len(r.Key)+len(r.Value))
+			conflicts := slices.ContainsFunc(terms.Keys, func(k []byte) bool { return bytes.Equal(k, r.Key) })
+			if r.Kind > eventlog.KindDelete || r.Revision.Sub > 0 || terms.Headroom <= 0 || conflicts {
+				return 0, false
+			}
+		}
+	}
+	return records, len(missed) < rebase.MaxPositions
 }
 
 // sharing runs test with a store that has read another one's put of a at revision 2.
