@@ -29,6 +29,8 @@
 //
 // An entry also names the forwarded writes in its batch, so that none is applied twice (tickets.go).
 //
+// The store sends a batch before the one before it is committed (pipeline.go).
+//
 // Only the leader appends. A reader on any node asks the leader which index
 // is committed (ReadIndex, §6.4 of the Raft dissertation; the leader confirms
 // with a majority that it still is one) and waits until it is applied here.
@@ -36,8 +38,9 @@
 // # The simulation
 //
 // The simulation runs real nodes on a simulated clock, disk and network, with power cuts
-// and lost messages. It does not cover the gRPC transport or pkg/cluster. One seed
-// determines a whole run, so a failure can be replayed:
+// and lost messages. Its clients call Append, or keep up to 16 batches in the pipeline.
+// It does not cover the gRPC transport or pkg/cluster. One seed determines a whole run,
+// so a failure can be replayed:
 //
 //	KEELSON_SEED=162 go test ./pkg/raftlog -run 'Simulation$' -v
 //

@@ -21,8 +21,9 @@ type oracle struct {
 	members  Members                  // as of that
 
 	acknowledged []acknowledged
-	refused      map[string]bool              // keys
-	read         map[uint64]eventlog.Position // the newest answer of each node
+	refused      map[eventlog.BatchID]error            // also those that were dropped
+	builtOn      map[eventlog.BatchID]eventlog.BatchID // of batches that were sent on a provisional one
+	read         map[uint64]eventlog.Position          // the newest answer of each node
 }
 
 type acknowledged struct {
@@ -33,7 +34,8 @@ type acknowledged struct {
 func newOracle() oracle {
 	return oracle{
 		leaders: map[uint64]*process{}, entries: map[uint64]*raftpb.Entry{},
-		refused: map[string]bool{}, read: map[uint64]eventlog.Position{},
+		refused: map[eventlog.BatchID]error{}, builtOn: map[eventlog.BatchID]eventlog.BatchID{},
+		read: map[uint64]eventlog.Position{},
 	}
 }
 
@@ -115,7 +117,7 @@ func (w *world) recovered(acknowledged int) bool {
 }
 
 // checkData: the nodes have the same batches as far as they have any, with every write
-// that was acknowledged and none that was refused.
+// that was acknowledged and none that was refused. Each lies on the batch on which it was built.
 func (w *world) checkData() {
 	var longest []string // keys, by position from 1
 	for _, h := range w.running() {
@@ -129,8 +131,11 @@ func (w *world) checkData() {
 			if longest[i] != key {
 				w.failf("node %d has %s at position %d, but another has %s", h.id, key, i+1, longest[i])
 			}
-			if w.oracle.refused[key] {
-				w.failf("the write of %s was refused, but node %d has it", key, h.id)
+			if base, ok := w.oracle.builtOn[b.ID]; ok && batches[i-1].ID != base {
+				w.failf("node %d has %s on %s, but it was built on another batch", h.id, key, longest[i-1])
+			}
+			if err := w.oracle.refused[b.ID]; err != nil {
+				w.failf("node %d has %s, which was refused: %v", h.id, key, err)
 			}
 		}
 	}

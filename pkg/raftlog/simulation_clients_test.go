@@ -25,22 +25,42 @@ func (w *world) startClients() {
 	w.every(w.plan.changes, on(true, w.changeMembers))
 }
 
-// write appends a batch on top of what the node has applied.
-func (w *world) write(h *host) { w.writeValue(h, []byte("value"), pick(w, simTick, 4*simElection)) }
-
-func (w *world) writeValue(h *host, value []byte, timeout time.Duration) {
-	if h.appending || w.plan.readOnly {
+// write appends a batch, or sometimes a burst of them. A fault may hit any batch of a burst.
+func (w *world) write(h *host) {
+	if w.depth == 0 || w.healed || !w.chance(0.05) {
+		w.writeValue(h, []byte("value"), pick(w, simTick, 4*simElection))
 		return
 	}
-	head, key := h.log.behind.Now(), fmt.Sprint("k", w.serial)
+	n := pick(w, w.depth, 1+w.rnd.IntN(w.depth))
+	w.burst(h, n)
+	if w.chance(0.5) {
+		fault := pick(w, w.anyFault(), w.depose, w.depose)
+		h.after(pick(w, 0, w.upTo(time.Duration(n)*burstPause)), func() { fault(h) })
+	}
+}
+
+// burstPause is enough for Send to return.
+const burstPause = 300 * time.Microsecond
+
+func (w *world) burst(h *host, n int) {
+	if n > 0 && !w.healed {
+		w.writeValue(h, []byte("value"), pick(w, simTick, 4*simElection))
+		h.after(burstPause, func() { w.burst(h, n-1) })
+	}
+}
+
+// writeValue appends a batch on the node's tip, unless its client is busy.
+func (w *world) writeValue(h *host, value []byte, timeout time.Duration) {
+	if !h.mayAppend() || w.plan.readOnly {
+		return
+	}
+	head, key := h.tip(), fmt.Sprint("k", w.serial)
 	b := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position}
 	b.Records = []eventlog.Record{{
 		Seq: head.Seq + 1, Position: b.Position(), Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: head.Revision + 1},
 		Key: []byte(key), Value: value, CreateRevision: head.Revision + 1, Version: 1,
 	}}
-	h.appending = true
-	h.call(timeout, func(ctx context.Context, l *Log) error { return l.Append(ctx, b) }, func(err error) {
-		h.appending = false
+	h.append(b, timeout, func(err error) {
 		w.logf("%d: write of %s: %v", h.id, key, err)
 		switch {
 		case err == nil:
@@ -48,9 +68,8 @@ func (w *world) writeValue(h *host, value []byte, timeout time.Duration) {
 			w.oracle.acknowledged = append(w.oracle.acknowledged, acknowledged{key, b.Position()})
 		case errors.Is(err, eventlog.ErrUnknown):
 			w.seen["write with unknown outcome"]++
-		case errors.Is(err, ErrNotLeader), errors.Is(err, eventlog.ErrStale):
+		case errors.Is(err, ErrNotLeader), errors.Is(err, eventlog.ErrStale), errors.Is(err, context.Canceled):
 			w.seen["write refused"]++
-			w.oracle.refused[key] = true
 		default:
 			h.must(err)
 		}

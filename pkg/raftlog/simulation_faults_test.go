@@ -143,8 +143,12 @@ func (w *world) stallThenCutPower(h *host) {
 	h.after(d, func() { w.cutPower(h) })
 }
 
-func (w *world) isolate(h *host) {
-	until := w.faultEnd()
+func (w *world) isolate(h *host) { w.isolateUntil(h, w.faultEnd()) }
+
+// depose isolates a leader for about as long as the others need to elect another.
+func (w *world) depose(h *host) { w.isolateUntil(h, w.now+2*simElection+w.upTo(simElection)) }
+
+func (w *world) isolateUntil(h *host, until time.Duration) {
 	for _, other := range w.hosts {
 		w.link(h.id, other.id).cut, w.link(other.id, h.id).cut = until, until
 	}

@@ -143,15 +143,13 @@ func (f *forwarding) commit(h *host) {
 	if len(attempts) == 0 {
 		return
 	}
-	if h.appending {
+	if !h.mayAppend() {
 		h.after(10*time.Millisecond, func() { f.commit(h) })
 		return
 	}
 	f.queues[h.process] = nil
 	batch, responses := f.evaluate(h, attempts)
-	h.appending = true
-	h.call(pick(f.world, simTick, 4*simElection), func(ctx context.Context, l *Log) error { return l.Append(ctx, batch) }, func(err error) {
-		h.appending = false
+	h.append(batch, pick(f.world, simTick, 4*simElection), func(err error) {
 		if errors.Is(err, ticket.ErrExpired) {
 			f.seen["expired ticket refused"]++
 		}
@@ -165,11 +163,13 @@ func (f *forwarding) commit(h *host) {
 }
 
 func (f *forwarding) evaluate(h *host, attempts []*attempt) (*eventlog.Batch, []*pb.PutResponse) {
-	head := h.log.behind.Now()
+	head := h.tip()
 	batch := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: head.Position}
 	var responses []*pb.PutResponse
 	var previous []byte
-	if head.Seq > 0 {
+	if last := h.client.lastRecord(); last != nil {
+		previous = last.Value
+	} else if head.Seq > 0 {
 		values, err := h.log.behind.Values(context.Background(), []int64{head.Seq}, nil)
 		h.must(err)
 		previous = values[0]

@@ -47,7 +47,7 @@ type process struct {
 	applied           int               // entries of applies[0]
 	applying          bool              // an entry is being applied, or the node is leaving
 	writing           bool              // writes[0] has begun
-	appending         bool              // an Append is running
+	client            client
 
 	mu     sync.Mutex
 	outbox []*raftpb.Message // mu
@@ -265,6 +265,9 @@ func (h *host) advance() {
 		h.w.ambush(h, campaigns)
 	case raft.StateLeader:
 		h.w.ambush(h, wins)
+		if h.w.depth > 0 && h.w.chance(0.5) { // before it has applied the entries of the previous leader
+			h.after(0, func() { h.w.burst(h, 2) })
+		}
 	}
 }
 

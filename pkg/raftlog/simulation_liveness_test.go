@@ -254,7 +254,7 @@ func (w *world) serve(hosts []*host, d time.Duration) (pause, median time.Durati
 	return pause, latencies[len(latencies)/2]
 }
 
-// forward sends a write from h to its leader. If a batch is in flight there, the write joins it.
+// forward sends a write from h to its leader. If the leader cannot send another batch, the write joins the newest one.
 func (w *world) forward(h *host, accepted func(request)) {
 	if h.log == nil || h.log.Status().Leader == 0 {
 		return
@@ -262,7 +262,11 @@ func (w *world) forward(h *host, accepted func(request)) {
 	leader, began, size := w.hosts[h.log.Status().Leader-1], w.now, pick(w, 400, 400, 400, 2000)
 	arrive := func() {
 		if leader.state == raft.StateLeader {
-			accepted(request{h, began, leader.log.behind.Head() + 1})
+			position := leader.tip().Position
+			if leader.mayAppend() || leader.client.sending {
+				position++
+			}
+			accepted(request{h, began, position})
 			w.writeValue(leader, make([]byte, size), 5*time.Second)
 		}
 	}

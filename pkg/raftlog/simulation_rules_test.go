@@ -73,7 +73,7 @@ var scenarios = []scenario{
 	{9, "the peer has an entry that the pinned leader loses", dataLoss, func(w *world, a, b *host) {
 		w.runAlone(a, b)
 		w.rejoin(a, b)
-		w.await("an idle disk", func() bool { return len(a.writes) == 0 && !a.appending })
+		w.await("an idle disk", func() bool { return len(a.writes) == 0 && !a.appending() })
 		a.disk.stalled = forever
 		w.wait(2 * simTick)
 		a.writes = nil

@@ -28,6 +28,7 @@ import (
 //	simulation_network_test.go   messages and snapshots
 //	simulation_faults_test.go    what goes wrong, and when
 //	simulation_clients_test.go   writes, reads and the operator
+//	simulation_pipeline_test.go  how a client appends, and scenarios for the pipeline
 //	simulation_checks_test.go    the invariants
 //	simulation_witness_test.go   a witness, its faults and its invariants
 //	simulation_rules_test.go     a scenario for each rule of the witness
@@ -98,6 +99,7 @@ var simMilestones = []string{
 	"write acknowledged", "write refused", "write with unknown outcome", "read answered", "leadership moved",
 	"power cut", "unsynced writes lost", "torn write", "mark", "snapshot installed",
 	"learner added", "learner promoted", "voter added", "member removed", "two voters to one",
+	"dropped at depth 1", "dropped at depth 2", "dropped at depth 4", "dropped at depth 8", "dropped at depth 16", "pipeline partly kept",
 }
 
 func TestSimulationIsDeterministic(t *testing.T) {
@@ -136,6 +138,7 @@ type world struct {
 	serial uint64 // of the newest event
 
 	plan   plan
+	depth  int     // of the clients' pipelines; 0 if they call Append
 	healed bool    // no more faults
 	hosts  []*host // by id, from 1
 	links  map[[2]uint64]*link
@@ -170,7 +173,7 @@ func runWorld(t *testing.T, seed uint64, tracing bool, run func(*world)) (_ *wor
 	defer func(bytes int64) { wal.SegmentSizeBytes = bytes }(wal.SegmentSizeBytes)
 	wal.SegmentSizeBytes = 8 << 10
 	w := &world{
-		dir: memoryDir(t), rnd: rand.New(rand.NewPCG(seed, 0)), tracing: tracing,
+		dir: memoryDir(t), rnd: rand.New(rand.NewPCG(seed, 0)), tracing: tracing, depth: simDepths[seed%uint64(len(simDepths))],
 		links: map[[2]uint64]*link{}, oracle: newOracle(), seen: map[string]int{},
 	}
 	synctest.Test(t, func(*testing.T) {

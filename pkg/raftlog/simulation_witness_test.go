@@ -146,7 +146,7 @@ func (w *world) noteWitness(before, after Members) {
 	case before.Witness != nil && after.Witness == nil:
 		w.seen["witness removed"]++
 	}
-	if slices.ContainsFunc(w.running(), func(h *host) bool { return h.appending && h.log.node.pinned() }) {
+	if slices.ContainsFunc(w.running(), func(h *host) bool { return h.appending() && h.log.node.pinned() }) {
 		w.seen["write acknowledged alone"]++
 	}
 }
