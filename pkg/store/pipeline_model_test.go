@@ -262,8 +262,10 @@ func (r *pipelineRun) play(calls []*call) {
 func (r *pipelineRun) disturb() {
 	l, some, step := r.stores[r.intN(len(r.stores))].log, r.intN(r.db.provisional()+1), r.intN(20)
 	switch {
-	case step < 4:
+	case step < 2:
 		r.db.drop(max(0, some-1))
+	case step < 4 || step < 12 && r.db.provisional() >= maxTestDepth: // a full pipeline is rare
+		r.db.drop(max(0, r.db.provisional()-1-step%2))
 	case step < 15 || !r.faulty:
 		r.db.flush(some)
 		head, _ := l.Head(context.Background())
