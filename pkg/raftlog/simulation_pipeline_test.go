@@ -56,7 +56,7 @@ func (h *host) tip() eventlog.Head {
 func (h *host) append(b *eventlog.Batch, timeout time.Duration, then func(error)) {
 	c, oracle := &h.client, &h.w.oracle
 	p := provisional{Batch: b, depth: len(c.sent) + 1, then: func(err error) {
-		if err != nil && !errors.Is(err, eventlog.ErrUnknown) {
+		if certain := errors.Is(err, pipeline.ErrDropped) || !errors.Is(err, eventlog.ErrUnknown); err != nil && certain {
 			oracle.refused[b.ID] = err
 		}
 		then(err)
@@ -94,7 +94,8 @@ func (h *host) awaitOldest() {
 	}
 	c.awaiting = true
 	p := c.sent[0]
-	h.call(pick(w, simTick, 4*simElection), func(ctx context.Context, _ *Log) error { return c.pipeline.Await(ctx, p.Batch) }, func(err error) {
+	await := func(ctx context.Context, _ *Log) error { return c.pipeline.Await(ctx, p.Batch) }
+	h.call(pick(w, simTick, 4*simElection), await, func(err error) {
 		c.awaiting = false
 		switch dropped := errors.Is(err, pipeline.ErrDropped); {
 		case err == nil:
