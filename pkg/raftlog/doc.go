@@ -25,8 +25,6 @@
 // A node whose disk is full lags behind until there is space (full.go). A slow follower
 // syncs its whole backlog at once (backlog.go), and a slow leader is replaced (challenge.go).
 //
-// A leader proposes a batch before the one before it is committed (pipeline.go).
-//
 // An entry also names the forwarded writes in its batch, so that none is applied twice (tickets.go).
 //
 // The store sends a batch before the one before it is committed (pipeline.go).

@@ -76,7 +76,7 @@ func (ps *proposals) add(batch *eventlog.Batch, term uint64, on base) (*proposal
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if on.after != nil && (on.after.term != term || on.after.id != ps.last) {
-		return nil, fmt.Errorf("%w: the batch follows one of an earlier term", eventlog.ErrStale)
+		return nil, fmt.Errorf("%w: the batch does not follow the newest proposal of this term", eventlog.ErrStale)
 	}
 	ps.last = p.id
 	if ps.open == nil {

@@ -118,7 +118,7 @@ type Options struct {
 // DefaultCacheBytes is the bound of the value cache if none is given.
 const DefaultCacheBytes = 64 << 20
 
-// Listener is told what batches change. Either function may be nil. Neither may block.
+// Listener is told what batches change. Either function may be nil. Neither may block, and their calls may overlap.
 type Listener struct {
 	// OnApply is called for every batch that is applied after Open, in log order. Readers
 	// can see the state of the batch by then. Its writers, Fence and Reach are answered

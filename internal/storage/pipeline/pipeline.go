@@ -25,6 +25,8 @@ var ErrDropped = eventlog.Sentinel("the batch was dropped before it was durable"
 type Log interface {
 	// Send is eventlog.Log.Append, except that the batch is provisional when it returns nil. The batch may be based on the newest
 	// provisional one. The caller must not change it afterwards. At most one Send is in flight.
+	//
+	// After an eventlog.ErrUnknown, Tail tells whether the batch is there. It is empty only if no provisional batch follows either.
 	Send(ctx context.Context, batch *eventlog.Batch) error
 
 	// Await waits for the oldest provisional batch, and may overlap with Send. When it returns

@@ -38,8 +38,8 @@ type Terms struct {
 }
 
 // Func appends batch at the head if terms hold. Its records must be puts and deletes of different
-// keys, with consecutive revisions. Func returns the missed batches and then batch as it was stored,
-// all of them durable.
+// keys, with consecutive revisions. Func returns the missed batches and then batch as it was stored.
+// They are provisional if the log has a pipeline.Log, and otherwise durable.
 //
 // The call counts as an eventlog.Log.Append, and returns its errors. After ErrUnknown, the batch may
 // be up to MaxPositions after its base.
