@@ -264,7 +264,7 @@ func (r *Report) judgeState(n *Node) {
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk, and its network to the leader.")
 	case r.shared():
 		r.add(CodeDatabase, n, fmt.Sprintf("%s cannot read from the database: %s.", name, n.Error),
-			"Start the database if it is down. If it runs, check whether its commits are slow, because reads wait for them. "+
+			"Start the database if it is down. If it runs, check whether its commits are slow, because reads can wait for them. "+
 				"Otherwise fix the cause that the error or the server's log names. "+
 				"If other instances work, check this one's link and its MTU. keelson reconnects by itself.")
 	default:

@@ -86,18 +86,22 @@ func (l *Log) append(ctx context.Context, batch *eventlog.Batch, pipelined bool)
 	})
 }
 
+// committerKey marks the calls of the committer. Its value says whether a call appends.
 type committerKey struct{}
 
 func asCommitter(ctx context.Context) context.Context {
-	return context.WithValue(ctx, committerKey{}, true)
+	return context.WithValue(ctx, committerKey{}, false)
 }
 
 // IsCommitter reports whether a call appends or reads the tail. All writes wait for such a call.
 func IsCommitter(ctx context.Context) bool { return ctx.Value(committerKey{}) != nil }
 
+// IsAppender reports whether a call appends.
+func IsAppender(ctx context.Context) bool { return ctx.Value(committerKey{}) == true }
+
 // write runs fn, which appends, and reports its result.
 func (l *Log) write(ctx context.Context, fn func(context.Context) error) error {
-	ctx = asCommitter(ctx)
+	ctx = context.WithValue(ctx, committerKey{}, true)
 	err := l.Ready(ctx)
 	if err == nil {
 		// Without this, each unanswered append would leave another connection waiting on the server.

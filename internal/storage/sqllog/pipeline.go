@@ -22,16 +22,16 @@ type Flush struct {
 // Pipeline implements pipeline.Log, for drivers whose Conn.Append supports Append.Pipelined.
 type Pipeline struct {
 	log   *Log
-	depth int
+	depth func() int
 }
 
 var _ pipeline.Log = Pipeline{}
 
 // Pipeline returns the pipeline of the log. Each of its depth batches takes a connection.
-func (l *Log) Pipeline(depth int) Pipeline { return Pipeline{l, depth} }
+func (l *Log) Pipeline(depth func() int) Pipeline { return Pipeline{l, depth} }
 
 // Depth implements pipeline.Log.
-func (p Pipeline) Depth() int { return p.depth }
+func (p Pipeline) Depth() int { return p.depth() }
 
 // Send implements pipeline.Log.
 func (p Pipeline) Send(ctx context.Context, batch *eventlog.Batch) error {
@@ -44,7 +44,10 @@ func (p Pipeline) SendInTurn(ctx context.Context, after eventlog.Position, build
 }
 
 // Rewind implements pipeline.Log.
-func (p Pipeline) Rewind() { p.log.provisional.clear() }
+func (p Pipeline) Rewind() {
+	p.log.provisional.cancelFlushes()
+	p.log.provisional.clear()
+}
 
 // Await implements pipeline.Log.
 func (p Pipeline) Await(ctx context.Context, batch *eventlog.Batch) error {
@@ -53,10 +56,7 @@ func (p Pipeline) Await(ctx context.Context, batch *eventlog.Batch) error {
 	if b == nil || b.place.ID != batch.ID {
 		return l.Fail(fmt.Errorf("batch %d is not the oldest provisional one", batch.Position()))
 	}
-	var err error
-	if !l.awaitWord(ctx, b) {
-		err = l.lookUp(ctx, b)
-	}
+	err := l.await(ctx, b)
 	if !errors.Is(err, pipeline.ErrDropped) {
 		l.reportJob(ctx, jobs.Write, err)
 	}
@@ -68,63 +68,59 @@ func (p Pipeline) Await(ctx context.Context, batch *eventlog.Batch) error {
 	return nil
 }
 
-// awaitWord reports whether a flush of this instance, or an announcement of another, shows in time that b is durable.
-func (l *Log) awaitWord(ctx context.Context, b *provisionalBatch) bool {
-	for !b.isDurable() {
+// flushCheck is how often an instance checks that a flush which takes long is still waiting in the database.
+const flushCheck = time.Second
+
+var errSlowFlush = errors.New("a commit has not finished; if the database has a synchronous standby, check that it is running")
+
+// await waits for a flush of this instance, or else for an announcement of another. Only if neither comes does it look b up.
+func (l *Log) await(ctx context.Context, b *provisionalBatch) error {
+	for began := time.Now(); !b.isDurable(); {
 		own := l.provisional.nextFlush()
 		if own == nil {
-			l.Commits.AwaitAnnouncement(ctx, b.place.Position)
-			return b.isDurable()
+			if l.Commits.AwaitAnnouncement(ctx, b.place.Position); b.isDurable() {
+				return nil
+			}
+			return l.lookUp(asCommitter(ctx), b.place)
 		}
 		select {
 		case <-b.durable:
-			return true
 		case <-own.flush.Done:
-		case <-time.After(time.Until(own.added.Add(l.Timeout))): // the host may have gone silent
-			return false
-		}
-		if own.flush.Err == nil {
-			l.flushed(own.place)
+			if own.flush.Err == nil {
+				l.flushed(own.place)
+			}
+		case <-time.After(flushCheck):
+			if err := l.checkFlush(ctx, own); err != nil {
+				return err
+			}
+			if time.Since(began) > l.Timeout && !isClosed(own.flush.Done) {
+				return l.Unavailable(errSlowFlush)
+			}
 		}
 	}
-	return true
+	return nil
 }
 
-// lookUp makes b durable, unless it is dropped. It ends as soon as a late flush has done that.
-func (l *Log) lookUp(ctx context.Context, b *provisionalBatch) error {
-	ctx, cancel := context.WithCancel(asCommitter(ctx))
-	defer cancel()
-	found := make(chan error, 1)
-	go func() { found <- l.lookUpInLog(ctx, b.place) }()
-	var flushed <-chan struct{}
-	own := l.provisional.nextFlush()
-	if own != nil {
-		flushed = own.flush.Done
-	}
-	for {
-		select {
-		case err := <-found:
-			if err == nil && b.flush != nil {
-				b.flush.Cancel() // it has been overtaken, so its connection is probably dead
-			}
-			return err
-		case <-flushed:
-			if flushed = nil; own.flush.Err != nil {
-				continue
-			}
-			l.flushed(own.place)
-		case <-b.durable:
-		}
-		cancel()
-		<-found
+// checkFlush ends the flushes that the primary does not have: their host has gone silent, or their answers are lost.
+func (l *Log) checkFlush(ctx context.Context, own *provisionalBatch) error {
+	if time.Since(own.added) < l.Timeout {
 		return nil
 	}
+	h, err := l.queryHead(ctx)
+	if err != nil {
+		return err
+	}
+	if waits := h.Position-h.Pending < own.place.Position && own.place.Position <= h.Position; !waits {
+		l.provisional.cancelFlushes()
+	}
+	return nil
 }
 
 // errDeleted is final. Compaction waits for an instance that is present, so this one has been cut off for long.
 var errDeleted = fmt.Errorf("%w: a provisional batch was deleted while this instance was cut off", eventlog.ErrCompacted)
 
-func (l *Log) lookUpInLog(ctx context.Context, p sharedlog.Place) error {
+// lookUp makes p durable, unless it is dropped. One commit does that for the later provisional batches as well.
+func (l *Log) lookUp(ctx context.Context, p sharedlog.Place) error {
 	page, err := l.findBatch(ctx, p)
 	switch {
 	case err != nil:
@@ -134,6 +130,11 @@ func (l *Log) lookUpInLog(ctx context.Context, p sharedlog.Place) error {
 	case page.Durable >= p.Position:
 		l.LearnDurable(p)
 		return nil
+	}
+	if newest, _ := l.provisional.newest(); newest != p {
+		if err := l.proveDurable(ctx, newest); !errors.Is(err, pipeline.ErrDropped) {
+			return err
+		}
 	}
 	return l.proveDurable(ctx, p)
 }

@@ -126,14 +126,21 @@ func (p *provisional) removeOldest() {
 	p.batches = slices.Delete(p.batches, 0, 1)
 }
 
-// clear forgets all batches, and ends their flushes.
+// cancelFlushes ends the flushes in flight, and waits for that.
+func (p *provisional) cancelFlushes() {
+	p.mu.Lock()
+	batches := slices.Clone(p.batches)
+	p.mu.Unlock()
+	for _, b := range batches {
+		if b.flush != nil {
+			b.flush.Cancel()
+			<-b.flush.Done
+		}
+	}
+}
+
 func (p *provisional) clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, b := range p.batches {
-		if b.flush != nil {
-			b.flush.Cancel()
-		}
-	}
 	p.batches = nil
 }

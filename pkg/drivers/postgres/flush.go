@@ -76,6 +76,7 @@ func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) 
 	f := &flush{Flush: sqllog.Flush{Done: make(chan struct{}), Cancel: cancel}, finish: func() error {
 		return commit(c.pg, func() error {
 			readErr := c.readSteps(pipeline, late)
+			c.l.noteFlushError(readErr)
 			commitErr := pipeline.Close()
 			return cmp.Or(readErr, commitErr, checkIdle(c.pg))
 		})

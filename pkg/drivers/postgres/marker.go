@@ -83,14 +83,22 @@ func (l *Log) noteOlderServers(found bool) {
 		return
 	}
 	if found {
-		l.logger.Info("a server that cannot share fsyncs uses the database, such as one of an older release, so writes wait for each other")
+		l.logger.Info("a server that cannot share fsyncs, such as one of an older release, uses the database or was killed within the last hour, " +
+			"so writes wait for each other")
 	} else {
 		l.logger.Info("commits share their fsync again")
 	}
 }
 
+// noteFlushError stops the flushes of a role that may no longer make them.
+func (l *Log) noteFlushError(err error) {
+	if isCode(err, codeNoPrivilege) && !l.denied.Swap(true) {
+		l.logger.WithError(err).Warn("commits cannot share their fsync, so writes wait for each other: grant that right again, and restart")
+	}
+}
+
 // sharesFsyncs reports whether appends may skip the wait. The database has the last word: see skipWait.
-func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideOlder.Load() }
+func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideOlder.Load() && !l.denied.Load() }
 
 func (c conn) raiseMarker(ctx context.Context, p sharedlog.Place) error {
 	if !c.l.flushes {

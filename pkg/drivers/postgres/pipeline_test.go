@@ -124,6 +124,9 @@ func wantHead(t *testing.T, s sender, want eventlog.Position) {
 // testSharedFlush: while no commit can finish, every way to append gets the lock, nothing is shown, and fences do not wait.
 func testSharedFlush(t *testing.T, p *pipes) {
 	ctx, a, b, c := t.Context(), p.load(), p.load(), p.load()
+	if pooled := p.params != nil; (a.Depth() == 1) != pooled {
+		t.Errorf("the depth is %d", a.Depth())
+	}
 	p.standby(false)
 	plain := putAt(2, "plain")
 	testaid.Must(t, a.Send(ctx, plain))
@@ -281,18 +284,46 @@ func testSnapshotWaits(t *testing.T, p *pipes) {
 	testaid.Must(t, <-done)
 }
 
-// TestNoRightToFlush: a role that may not write logical messages waits in its appends.
+// TestNoRightToFlush: a role that may not write logical messages waits in its appends, whenever it has lost that right.
 func TestNoRightToFlush(t *testing.T) {
 	t.Parallel()
-	p := &pipes{replicated: newReplicated(t), schema: "few"}
+	p := withFewRights(t)
+	running := p.load()
+	function := p.query("SELECT oid::regprocedure::text FROM pg_proc WHERE proname = 'pg_logical_emit_message' AND proargtypes[2] = 'text'::regtype")
+	p.query("REVOKE EXECUTE ON FUNCTION " + function + " FROM PUBLIC")
+	for i, load := range []func() sender{func() sender { return running }, func() sender { return p.load() }} {
+		a, batch := load(), putAt(int64(i+1), "a")
+		testaid.Must(t, a.Send(t.Context(), batch))
+		testaid.Must(t, a.Await(t.Context(), batch))
+		if a.Stats().SharesFsyncs {
+			t.Errorf("server %d shares fsyncs", i)
+		}
+	}
+}
+
+func withFewRights(t *testing.T) *pipes {
+	p := &pipes{newReplicated(t), "few", []string{"user=few", "password=few"}}
 	p.query("CREATE ROLE few LOGIN PASSWORD 'few'")
 	p.query("CREATE SCHEMA few AUTHORIZATION few")
-	p.query("REVOKE EXECUTE ON FUNCTION " + p.query("SELECT oid::regprocedure::text FROM pg_proc WHERE proname = 'pg_logical_emit_message' "+
-		"AND proargtypes[2] = 'text'::regtype") + " FROM PUBLIC")
-	a, batch := p.load("user=few", "password=few"), putAt(1, "a")
-	testaid.Must(t, a.Send(t.Context(), batch))
-	testaid.Must(t, a.Await(t.Context(), batch))
-	if a.Stats().SharesFsyncs {
-		t.Error("it shares fsyncs")
+	return p
+}
+
+// TestStallLeavesConnections: while no commit finishes, flushes take neither the connection for reads nor those for another server.
+func TestStallLeavesConnections(t *testing.T) {
+	t.Parallel()
+	p := withFewRights(t)
+	p.query("ALTER ROLE few CONNECTION LIMIT 10")
+	a, sent := p.load(), 0
+	p.standby(false)
+	for err := error(nil); err == nil; {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		if err = a.Send(ctx, putAt(int64(sent+1), fmt.Sprint(sent))); err == nil {
+			sent++
+		}
+		cancel()
 	}
+	if used := p.query("SELECT count(*)::text FROM pg_stat_activity WHERE usename = 'few'"); sent > 5 || len(used) > 1 {
+		t.Errorf("%d batches are in flight, with %s connections", sent, used)
+	}
+	wantHead(t, a, 0)
 }

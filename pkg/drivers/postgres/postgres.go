@@ -60,6 +60,7 @@ type Log struct {
 
 	flushes     bool        // it knows provisional batches; set by Open
 	besideOlder atomic.Bool // another instance does not
+	denied      atomic.Bool // the role has lost the right to flush
 }
 
 type operations = sqllog.Operations
@@ -124,6 +125,7 @@ func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
 	l := &Log{opt: opt, set: set, logger: logger}
+	conns := int(set.pool.MaxConns)
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
@@ -138,7 +140,7 @@ func newLog(set *settings, opt Options) *Log {
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
 		Logger: logger, Actions: opt.Actions,
-		Database: set.String(), Timeout: opt.Timeout, Conns: int(set.pool.MaxConns) - set.depth() + 1, DeleteRows: 1000,
+		Database: set.String(), Timeout: opt.Timeout, Conns: conns - maxFlushes(conns) + 1, DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
 		ErrExists: ErrExists, ErrInUse: ErrInUse,
@@ -147,20 +149,7 @@ func newLog(set *settings, opt Options) *Log {
 	return l
 }
 
-// depth returns how many batches may await their flush. Each takes a connection.
-func (s *settings) depth() int {
-	conns := int(s.pool.MaxConns)
-	return min(max(conns/2, conns-otherConns), maxDepth)
-}
-
-const (
-	// maxDepth lets a server that gets ten writes during a commit send nearly each of them at once.
-	maxDepth = 12
-	// otherConns is the part of the default pool that flushes leave alone.
-	otherConns = 8
-)
-
-func (l *Log) pipeline() sqllog.Pipeline { return l.core.Pipeline(l.set.depth()) }
+func (l *Log) pipeline() sqllog.Pipeline { return l.core.Pipeline(l.pool.depth) }
 
 // Reopen opens the log again after Close, whatever its failure was. If clients have seen
 // more than the database now has, the Load of the new log makes them list again.

@@ -47,8 +47,9 @@ type warmPool struct {
 
 	flushes map[*flush]bool // mu; each has a connection
 	changed chan struct{}   // mu; closed when one of them ends, or the pool has grown; nil while nobody waits
-	growing bool            // mu; a connection is being opened for the committer
-	refused time.Time       // mu; when the database last refused a connection
+	further int             // mu; how many flushes are allowed beside the first
+	growing bool            // mu; grow is running
+	denied  time.Time       // mu; when it last failed
 }
 
 // with runs fn with a tested connection.
@@ -74,8 +75,10 @@ func (p *warmPool) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 
 func (p *warmPool) acquire(ctx context.Context, committer bool) (*pgxpool.Conn, error) {
 	if committer {
+		if sqllog.IsAppender(ctx) {
+			p.awaitRoom(ctx)
+		}
 		p.awaitBorrower()
-		p.awaitRoom(ctx)
 	}
 	if c := p.take(committer); c != nil {
 		if p.test(ctx, c.Conn(), 0) {
@@ -98,7 +101,6 @@ func (p *warmPool) Acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.giveUp() // the database may allow no further connection
-	p.refused = time.Now()
 	return nil, withoutTLSProbe(err)
 }
 
