@@ -22,6 +22,7 @@ var regressions = map[string]string{
 	"lost disks":            "17 dead-disks:1 lost-disk:1",
 	"restored cluster":      "17 etcd-restore:1 restore:1",
 	"shrinking cluster":     "17 long-downtime:1 shrink:1",
+	"cloned last member":    "17 shrink:655838 clone:772248",
 	"shorter retention":     "17 shorter-retention:1",
 	"retired machines":      "17 rolling-replacement:1 retired-boots:1",
 	"retired and rebooting": "17 rolling-replacement:1 retired-beside-reboot:1",

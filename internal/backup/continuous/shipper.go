@@ -37,6 +37,7 @@ type Options struct {
 	Name   func(context.Context) (string, error) // driver.Log.Name
 	Leads  func() (bool, error)                  // whether this server ships now
 	Shared bool                                  // other servers have the same log
+	Alone  func() bool                           // whether this node is its cluster's only member; may be nil
 	Server string                                // names this server to one that it supersedes
 
 	Session  string        // random; the same for all Shippers of a server

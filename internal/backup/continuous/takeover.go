@@ -103,9 +103,11 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 	drill := drillPrefix + s.name
 	revision, _ := s.Store.Revision()
 	recovered := s.isPrompt() && bump.IsRecovery(newest.Newest.Revision, revision) // so the holder may be in the other cluster
+	alone := s.Alone != nil && s.Alone()                                           // so the holder may be the original of this clone
+	maybePeer := s.Shared && !recovered && !alone
 	c := contender{
 		own: holder.Session == s.Session, sameData: continues || cmp.Or(holder.Data, newest.tip.Data) == s.name,
-		sameLog: s.Shared && !recovered || s.writer != 0 || holder.Home.is(homeOf(s.Host, s.DataDir)),
+		sameLog: maybePeer || s.writer != 0 || holder.Home.is(homeOf(s.Host, s.DataDir)),
 		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.exited(s.Host),
 		drill:   b.has(drill), answered: time.Since(s.answered) < askInterval,
 	}

@@ -43,23 +43,34 @@ func TestTakeoverAsksWriter(t *testing.T) {
 
 // A node that was recovered by mistake has the name of its old cluster's data, but not that cluster's log.
 func TestRecoveredNodeAsksWriter(t *testing.T) {
+	testNodeAsksWriter(t, func(t *testing.T, s *server) {
+		revision, _ := s.Store.Revision()
+		testaid.Must(t, s.Store.Raise(t.Context(), revision, bump.Survivor))
+	})
+}
+
+// TestOnlyMemberAsksWriter: it has no peers, so a writer elsewhere may be the original of which it is a clone.
+func TestOnlyMemberAsksWriter(t *testing.T) {
+	testNodeAsksWriter(t, func(_ *testing.T, s *server) { s.Alone = func() bool { return true } })
+}
+
+func testNodeAsksWriter(t *testing.T, separate func(*testing.T, *server)) {
 	for _, running := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			bucket := newMemBucket()
-			leader, recovered := newServer(t, bucket, "a"), newServer(t, bucket, "a")
-			for i, s := range []*server{leader, recovered} {
+			leader, node := newServer(t, bucket, "a"), newServer(t, bucket, "a")
+			for i, s := range []*server{leader, node} {
 				s.Session, s.Patience, s.Interval = fmt.Sprint(i), Patience(bucket), time.Second
 				s.Shared, s.DataDir = true, t.TempDir()
 				s.put("k", s.Session)
 			}
-			revision, _ := recovered.Store.Revision()
-			testaid.Must(t, recovered.Store.Raise(t.Context(), revision, bump.Survivor))
+			separate(t, node)
 			leader.sync()
 			if running {
 				go leader.Shipper.Run(t.Context(), nil)
 			}
 			began := time.Now()
-			err := recovered.flush()
+			err := node.flush()
 			if (err != nil) != running || time.Since(began) > slack {
 				t.Errorf("beside a leader that runs (%v): %v after %v", running, err, time.Since(began))
 			}

@@ -72,6 +72,7 @@ type Server struct {
 	driver.Server
 	Newest func() *store.Store // of the newest generation, even if that is not served
 	IsNode bool
+	Alone  func() bool // whether the node is its cluster's only member; nil unless IsNode
 
 	SnapshotTurn func(context.Context, time.Duration) (release func(), err error) // backup.Options.Turn; nil unless IsNode
 }
