@@ -222,26 +222,34 @@ func (s *Store) drain(g *group) (err error) {
 	return err
 }
 
-// nextBatchSize returns how many requests must be queued before the committer starts another batch.
+// nextBatchSize returns how many requests must be queued before the committer starts another batch. If that falls before the next
+// flight lands, it arranges to wake the committer then.
+//
+// The requests in flight are spread over the depth of the pipeline. Otherwise the first requests of a burst would fill it with
+// tiny batches, and the rest would wait. The last requests of a burst leave when their share of a flight's time has passed.
 func (s *Store) nextBatchSize() int {
+	var newest time.Time
 	batches, requests := 0, 0
 	for _, f := range s.flights.list {
 		requests += len(f.requests())
 		if !f.sent.IsZero() {
-			batches++
+			batches, newest = batches+1, f.sent
 		}
 	}
 	if batches == 0 {
 		return 1
 	}
-	return batchSize(batches, requests, s.opt.Pipeline.Depth())
-}
-
-// batchSize spreads the requests in flight over the depth of the pipeline. Otherwise the first requests of a burst would fill it with
-// tiny batches, and the rest would wait.
-func batchSize(batches, requests, depth int) int {
+	depth := s.opt.Pipeline.Depth()
 	if batches >= depth {
 		return math.MaxInt
 	}
-	return 1 + requests/depth
+	size, now := 1+requests/depth, time.Now()
+	left := 3*s.flights.waiting.Read(now).Typical/time.Duration(2*depth) - now.Sub(newest)
+	if left <= 0 {
+		return 1
+	}
+	if queued := s.queue.len(); queued > 0 && queued < size {
+		time.AfterFunc(left, s.queue.wakeUp)
+	}
+	return size
 }
