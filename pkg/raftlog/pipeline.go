@@ -30,6 +30,8 @@ func (l *Log) Pipeline() pipeline.Log { return &sender{log: l} }
 
 func (*sender) Depth() int { return pipelineDepth }
 
+func (*sender) Ready() bool { return false }
+
 func (s *sender) Send(ctx context.Context, batch *eventlog.Batch) error {
 	return s.log.exclusively(ctx, func() error {
 		after, err := s.openBase(ctx)

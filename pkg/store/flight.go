@@ -97,9 +97,11 @@ func (s *Store) launch(ctx context.Context, flights ...*flight) (waited bool) {
 		s.flights.list = append(s.flights.list, f)
 		now := time.Now()
 		s.queue.committing.Begin(now)
-		if before == nil && f.batch == nil {
+		if before == nil && (f.batch == nil || s.opt.Pipeline.Ready()) {
 			s.land(ctx, f, nil, now)
-			s.forgetShown()
+			if s.forgetShown() {
+				s.queue.wakeUp()
+			}
 			continue
 		}
 		go func() {
@@ -222,6 +224,10 @@ func (s *Store) drain(g *group) (err error) {
 	return err
 }
 
+// crowd is the number of requests in flight at which the next batch waits for as many. So many clients keep the processors busy, and
+// each further batch costs more than it saves.
+const crowd = 200
+
 // nextBatchSize returns how many requests must be queued before the committer starts another batch. If that falls before the next
 // flight lands, it arranges to wake the committer then.
 //
@@ -243,8 +249,9 @@ func (s *Store) nextBatchSize() int {
 	if batches >= depth {
 		return math.MaxInt
 	}
-	size, now := 1+requests/depth, time.Now()
-	left := 3*s.flights.waiting.Read(now).Typical/time.Duration(2*depth) - now.Sub(newest)
+	size, now := 1+requests/depth+requests*requests/crowd, time.Now()
+	share := min(1, float64(size)/float64(requests))
+	left := time.Duration(share*float64(s.flights.waiting.Read(now).Typical)) - now.Sub(newest)
 	if left <= 0 {
 		return 1
 	}

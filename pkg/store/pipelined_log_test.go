@@ -340,6 +340,14 @@ func (l *pipelinedLog) write(b *eventlog.Batch) error {
 	return nil
 }
 
+// Ready says so only for every other position, so that flights land in both ways.
+func (l *pipelinedLog) Ready() (ready bool) {
+	l.set(func() {
+		ready = len(l.sent) > 0 && l.sent[0].position%2 == 0 && l.db.decided(l.sent[0]) && l.db.has(l.sent[0])
+	})
+	return ready
+}
+
 func (l *pipelinedLog) Await(_ context.Context, b *eventlog.Batch) (err error) {
 	d, p := l.db, placeOf(b, false)
 	d.await(func() bool { return d.decided(p) || l.awaitFaults > 0 || l.failed })

@@ -36,6 +36,9 @@ type Log interface {
 	//	other       its fate is unknown; unless the error is final, a later call may tell
 	Await(ctx context.Context, batch *eventlog.Batch) error
 
+	// Ready reports whether the oldest provisional batch is known to be durable, so that Await returns at once. It may always say no.
+	Ready() bool
+
 	// Rewind forgets all provisional batches, so that the next Send is based on a durable one. It overlaps with no other call.
 	Rewind()
 

@@ -43,6 +43,7 @@ type Append struct {
 
 	Pipelined bool             // the caller awaits its durability, and that of Missed: see Pipeline
 	Missed    []eventlog.Batch // of other instances, which the caller gets with it
+	Early     bool             // for the driver: it commits without waiting
 	Flush     *Flush           // set by Conn.Append if the batch is provisional
 }
 

@@ -43,6 +43,12 @@ func (p Pipeline) SendInTurn(ctx context.Context, after eventlog.Position, build
 	return p.log.takeTurn(ctx, &turn{after: after, build: build, pipelined: true})
 }
 
+// Ready implements pipeline.Log.
+func (p Pipeline) Ready() bool {
+	b := p.log.provisional.oldest()
+	return b != nil && b.isDurable()
+}
+
 // Rewind implements pipeline.Log.
 func (p Pipeline) Rewind() {
 	p.log.provisional.cancelFlushes()

@@ -77,7 +77,7 @@ func (c conn) appendAtBase(ctx context.Context, a *sqllog.Append) (total *int64,
 	switch {
 	case a.Hold != nil:
 		err = c.queryRowAndCommit(ctx, a, query, args...).Scan(&total, nil, &a.Hold.Done)
-	case c.skipsWait(a):
+	case a.Early:
 		err = c.queryRowAndCommit(ctx, a, query, args...).Scan(&total, nil, nil)
 	default:
 		err = c.QueryRow(ctx, query, args...).Scan(&total, nil, nil)
@@ -93,6 +93,7 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	if a.Rebase != nil {
 		send = c.appendRebased
 	}
+	a.Early = a.Pipelined && c.l.sharesFsyncs() && c.l.commitTimes.wantsFlush()
 	var total *int64
 	err := commitAppend(c.pg, func() (err error) {
 		total, err = send(ctx, a)

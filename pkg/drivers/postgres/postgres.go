@@ -61,6 +61,7 @@ type Log struct {
 	flushes     bool        // it knows provisional batches; set by Open
 	besideOlder atomic.Bool // another instance does not
 	denied      atomic.Bool // the role has lost the right to flush
+	commitTimes commitTimes
 }
 
 type operations = sqllog.Operations
@@ -124,7 +125,7 @@ func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
-	l := &Log{opt: opt, set: set, logger: logger}
+	l := &Log{opt: opt, set: set, logger: logger, commitTimes: commitTimes{slow: slowFlushes}}
 	conns := int(set.pool.MaxConns)
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},

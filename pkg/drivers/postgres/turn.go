@@ -108,9 +108,6 @@ func (c conn) queryRowAndCommit(ctx context.Context, a *sqllog.Append, query str
 	})
 }
 
-// skipsWait reports whether a commits without waiting, and is followed by a flush.
-func (c conn) skipsWait(a *sqllog.Append) bool { return a.Pipelined && c.l.sharesFsyncs() }
-
 // sendAndCommit sends steps, which append a, and COMMIT in one round trip.
 func (c conn) sendAndCommit(ctx context.Context, a *sqllog.Append, steps ...step) error {
 	committed := false
@@ -122,7 +119,7 @@ func (c conn) sendAndCommit(ctx context.Context, a *sqllog.Append, steps ...step
 		return fmt.Errorf("the database answered COMMIT with %s", rows.CommandTag())
 	}}
 	var err error
-	if c.skipsWait(a) {
+	if a.Early {
 		err = c.sendAndFlush(ctx, append(steps, step{sql: c.l.qualify(skipWait)}, commit), a)
 	} else {
 		err = c.send(ctx, append(steps, commit)...)
