@@ -230,10 +230,12 @@ var methods = named(map[string]*method{
 	pb.Maintenance_MoveLeader_FullMethodName: {perms: rootRole, sideEffects: true},
 	pb.Maintenance_Downgrade_FullMethodName:  {perms: rootRole},
 
-	pb.Auth_AuthEnable_FullMethodName:           {perms: rootRole, withoutAuth: checkEnable, leader: empty[pb.AuthEnableResponse], changes: otherData},
-	pb.Auth_AuthDisable_FullMethodName:          {perms: rootRole, leader: empty[pb.AuthDisableResponse], changes: otherData},
-	pb.Auth_AuthStatus_FullMethodName:           {perms: anyone},
-	pb.Auth_Authenticate_FullMethodName:         {perms: unchecked, leader: empty[pb.AuthenticateResponse], local: of(hasPassword), changes: otherData, survivesLoss: true},
+	pb.Auth_AuthEnable_FullMethodName:  {perms: rootRole, withoutAuth: checkEnable, leader: empty[pb.AuthEnableResponse], changes: otherData},
+	pb.Auth_AuthDisable_FullMethodName: {perms: rootRole, leader: empty[pb.AuthDisableResponse], changes: otherData},
+	pb.Auth_AuthStatus_FullMethodName:  {perms: anyone},
+	pb.Auth_Authenticate_FullMethodName: {
+		perms: unchecked, leader: empty[pb.AuthenticateResponse], local: of(hasPassword), changes: otherData, survivesLoss: true,
+	},
 	pb.Auth_UserAdd_FullMethodName:              {perms: validated(checkNewPassword, rootRole), leader: empty[pb.AuthUserAddResponse], changes: otherData},
 	pb.Auth_UserGet_FullMethodName:              {perms: needs(userGetPerms)},
 	pb.Auth_UserList_FullMethodName:             {perms: rootRole},

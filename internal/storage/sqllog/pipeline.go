@@ -84,7 +84,7 @@ func (l *Log) await(ctx context.Context, b *provisionalBatch) error {
 	for began := time.Now(); !b.isDurable(); {
 		own := l.provisional.nextFlush()
 		if own == nil {
-			if l.Commits.AwaitAnnouncement(ctx, b.place.Position); b.isDurable() {
+			if l.Commits.AwaitAnnouncement(ctx, b.place.Position) && b.isDurable() {
 				return nil
 			}
 			return l.lookUp(asCommitter(ctx), b.place)

@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	headColumns = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed, current_setting('transaction_read_only'), `
-	fromHead    = " FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1"
+	headColumns = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed,
+		current_setting('transaction_read_only'), `
+	fromHead = " FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1"
 
 	// selectHead says whether commits wait for a standby, which may lack this head.
 	selectHead = headColumns + replicated + fromHead

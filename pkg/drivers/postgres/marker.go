@@ -83,8 +83,8 @@ func (l *Log) noteOlderServers(found bool) {
 		return
 	}
 	if found {
-		l.logger.Info("a server that cannot share fsyncs, such as one of an older release, uses the database or was killed within the last hour, " +
-			"so writes wait for each other")
+		l.logger.Info("a server that cannot share fsyncs, such as one of an older release, uses the database " +
+			"or was killed within the last hour, so writes wait for each other")
 	} else {
 		l.logger.Info("commits share their fsync again")
 	}

@@ -91,7 +91,8 @@ func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, 
 	return c.readPage(ctx, c, t, from)
 }
 
-func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (_ *sharedlog.Page, provisional bool, _ error) {
+// readPage also reports whether the page may be provisional.
+func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (*sharedlog.Page, bool, error) {
 	p, replicated, err := sqllog.ReadPage(ctx, q, selectTail, t, from)
 	return p, replicated || c.l.flushes, err
 }

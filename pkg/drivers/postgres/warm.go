@@ -64,7 +64,8 @@ func (p *warmPool) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 	}
 	defer func() {
 		s := sessionOf(c.Conn())
-		if s.touch(); s.flush == nil {
+		s.touch()
+		if s.flush == nil {
 			p.release(c, committer)
 		} else {
 			p.releaseAfterFlush(c)
