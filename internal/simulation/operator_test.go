@@ -445,7 +445,10 @@ func (w *world) recover() bool {
 			w.configure(m, true)
 			out, ok = m.run(args...)
 		}
-		if strings.Contains(out, "run keelson restore, and then this command") {
+		if w.lineage.copied && strings.Contains(out, "name the backup with --from") && w.newestSnapshot(m) != "" {
+			out, ok = m.run(append(args, "--from="+w.newestSnapshot(m))...)
+		}
+		if strings.Contains(out, "run keelson restore, and then this command") || strings.Contains(out, "keelson restore SOURCE") {
 			m.restore()
 			_, ok = m.run(args...)
 		}

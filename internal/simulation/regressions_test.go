@@ -18,6 +18,9 @@ var regressions = map[string]string{
 	"aged leases":     "28 aged-leases:1",
 	"only snapshots":  "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
 
+	// Two nodes, with snapshots in a bucket that another site uses too.
+	"new machines, shared bucket": "8060 second-site:565321 lost-machines:254946",
+
 	// Three nodes, with both backups in the bucket.
 	"lost disks":            "17 dead-disks:1 lost-disk:1",
 	"restored cluster":      "17 etcd-restore:1 restore:1",

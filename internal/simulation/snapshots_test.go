@@ -76,8 +76,20 @@ func (m *machine) restore(args ...string) bool {
 		facts, _ := m.w.listBackups(m, location) // without a timeline, the restore fails
 		return strings.Contains(out, "add --timeline") && m.restore(location, fmt.Sprint("--timeline=", facts.timeline))
 	}
-	own := m.w.ownSnapshots(m)
-	return len(own) > 0 && m.restore(strings.TrimSuffix(m.w.site.snapshotLocation(m), "/")+"/"+own[len(own)-1].String())
+	source := m.w.newestSnapshot(m)
+	return source != "" && m.restore(source)
+}
+
+// newestSnapshot returns the site's newest snapshot that m can reach, or "" if there is none or the continuous backup has newer data.
+func (w *world) newestSnapshot(m *machine) string {
+	if w.site.continuous != nowhere {
+		return ""
+	}
+	own := w.ownSnapshots(m)
+	if len(own) == 0 {
+		return ""
+	}
+	return strings.TrimSuffix(w.site.snapshotLocation(m), "/") + "/" + own[len(own)-1].String()
 }
 
 func expiresSoon(w *world) bool { return w.retention == 3 && w.site.nodes <= 3 && isTidy(w) }
