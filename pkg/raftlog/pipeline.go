@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -14,8 +15,11 @@ import (
 // after another leader's batch at that position. It is therefore proposed only if the batch before it is certain: it is applied as
 // it is if it is committed at all, and this leader's later entries are not committed without it.
 
-// pipelineDepth is enough for a write to leave at once, whatever the distance between the nodes.
-const pipelineDepth = 16
+const (
+	// pipelineDepth is enough for a write to leave at once, whatever the distance between the nodes.
+	pipelineDepth = 16
+	longSync      = 20 * time.Millisecond
+)
 
 // sender implements pipeline.Log.
 type sender struct {
@@ -28,7 +32,14 @@ type sender struct {
 // Pipeline is for keelson's own use.
 func (l *Log) Pipeline() pipeline.Log { return &sender{log: l} }
 
-func (*sender) Depth() int { return pipelineDepth }
+// Depth stops the pipeline while a sync takes long. If the disk hangs, the clients of proposed batches wait for it, whereas those
+// in the store's queue go to the next leader.
+func (s *sender) Depth() int {
+	if s.log.node.vitals.syncs.Read(s.log.node.now()).Age > longSync {
+		return 1
+	}
+	return pipelineDepth
+}
 
 func (*sender) Ready() bool { return false }
 

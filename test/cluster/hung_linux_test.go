@@ -294,7 +294,7 @@ func TestSharedStallEndsNoWatch(t *testing.T) {
 	}
 }
 
-// TestHungLeaderReleasesQueuedWrites: only the batch that a leader has proposed waits for its disk.
+// TestHungLeaderReleasesQueuedWrites: only the batches that a leader has proposed at the start of a hang wait for its disk.
 func TestHungLeaderReleasesQueuedWrites(t *testing.T) {
 	t.Parallel()
 	c := startOnDisks(t, 3)
@@ -311,7 +311,10 @@ func TestHungLeaderReleasesQueuedWrites(t *testing.T) {
 	go func() { proposed <- put("proposed") }()
 	harness.Eventually(t, "the first write waits for the disk, or has gone to another leader", func() bool {
 		_, metrics, err := sick.Get(ctx, "/metrics")
-		return len(proposed) > 0 || err == nil && !strings.Contains(metrics, "\nkeelson_pending_write_seconds 0\n")
+		var seconds float64
+		_, rest, _ := strings.Cut(metrics, "\nkeelson_pending_write_seconds ")
+		_, _ = fmt.Sscan(rest, &seconds) // without the metric, it keeps waiting
+		return len(proposed) > 0 || err == nil && seconds > 0.1
 	})
 	testaid.Must(t, put("queued"))
 	resume()
