@@ -64,7 +64,15 @@ func (w *world) awaitBackup() {
 
 // restore runs keelson restore. If that finds the backups of several stores, the operator names the site's newest.
 func (m *machine) restore(args ...string) bool {
-	out, ok := m.run(append([]string{"restore", "--yes"}, args...)...)
+	command := append([]string{"restore", "--yes"}, args...)
+	out, ok := m.run(command...)
+	if strings.Contains(out, "(systemctl stop keelson) on every machine") {
+		m.w.note("keelson is stopped on all nodes")
+		for _, running := range m.w.with(wanted) {
+			running.stop()
+		}
+		out, ok = m.run(command...)
+	}
 	if ok || len(args) > 0 || !m.w.lineage.copied || !strings.Contains(out, "keelson restore SOURCE") {
 		return ok
 	}
