@@ -9,7 +9,7 @@ require (
 
 require (
 	github.com/sirupsen/logrus v1.10.2 // indirect
-	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
 
 replace github.com/keelson-io/keelson => ../..
