@@ -365,8 +365,10 @@ func (a *actor) restoreEarlier() {
 		a.fail(ruleAdvice, "a healthy site saves no snapshot")
 	}
 	a.pause(30 * time.Second)
+	a.restored = saved
 	for key, done := range a.clients.acked {
-		_, done.backedUp = saved[key]
+		_, isSaved := saved[key]
+		done.backedUp = done.backedUp && isSaved
 		a.clients.acked[key] = done
 	}
 	if !a.restore(m, file) {

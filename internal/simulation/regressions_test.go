@@ -47,6 +47,7 @@ var regressions = map[string]string{
 		"+lost-disks:721539 +lost-disks:465570 +replace:227408",
 	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",
 	"short-lived server": "6165 bucket-away:613012 lost-machines:995723 lost-machines:162464 rollback:626002 lost-machines:183617",
+	"lost snapshot file": "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 }
 
 func TestRegressions(t *testing.T) {

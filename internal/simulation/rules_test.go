@@ -119,7 +119,8 @@ func (w *world) checkWrites(via *machine) {
 		if w.told == "" && !w.rewound {
 			w.fail(ruleWrites, "%s is missing, which %s has acknowledged at revision %d", lost.key, lost.via, lost.revision)
 		}
-		if lost.backedUp && !w.rewound {
+		_, restored := w.restored[lost.key]
+		if (lost.backedUp || restored) && !w.rewound {
 			w.fail(ruleBackedUp, "%s is missing, although a backup had its revision %d", lost.key, lost.revision)
 		}
 		delete(c.acked, lost.key)

@@ -51,6 +51,9 @@ type round struct {
 	told          string // how the operator has learned that writes may be lost
 	doubt         string // a fault, unless data was lost
 	doubtRule     rule
+
+	// restored are the writes in a file that the operator has restored. Later rounds can lose the file with its machine.
+	restored map[string]write
 }
 
 func newWorld(dir, packaged string, s site) *world {
