@@ -88,5 +88,5 @@ func flush(file *os.File, sync bool) error {
 // unsupported reports whether err only says that the file system or a sandbox lacks the call.
 func unsupported(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ESPIPE) ||
-		errors.Is(err, syscall.EPERM)
+		errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTTY) || errors.Is(err, syscall.EACCES)
 }

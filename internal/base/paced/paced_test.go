@@ -69,7 +69,7 @@ func TestBounds(t *testing.T) {
 func TestErrors(t *testing.T) {
 	for cause, want := range map[error]error{
 		syscall.EIO: syscall.EIO, syscall.ENOSPC: syscall.ENOSPC,
-		syscall.ENOSYS: nil, syscall.EINVAL: nil, syscall.EPERM: nil, errors.ErrUnsupported: nil,
+		syscall.ENOSYS: nil, syscall.EINVAL: nil, syscall.EPERM: nil, syscall.ENOTTY: nil, syscall.EACCES: nil, errors.ErrUnsupported: nil,
 	} {
 		w := NewWriter(newFile(t))
 		w.flush = func(*os.File, bool) error { return cause }
