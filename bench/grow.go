@@ -90,7 +90,7 @@ func grow(args []string) (err error) {
 	if !*keep {
 		defer func() { err = errors.Join(err, os.RemoveAll(g.dir)) }()
 	}
-	if g.program, err = g.system.Build(cacheDir(), g.dir); err != nil {
+	if g.program, err = g.system.Build(g.dir); err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

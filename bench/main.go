@@ -175,7 +175,7 @@ func options(name string, args []string) (run.Options, *settings, error) {
 	return run.Options{
 		Systems: chosen, Workloads: specs, Rounds: s.rounds, Window: s.window, Edge: s.edge, Idle: s.idle,
 		Budget: s.budget, Patient: s.patient,
-		Dir: s.dir, Out: s.out, Profiles: s.profiles, Cache: cacheDir(),
+		Dir: s.dir, Out: s.out, Profiles: s.profiles,
 		Log: func(format string, args ...any) {
 			fmt.Fprintf(os.Stderr, time.Now().Format("15:04:05 ")+format+"\n", args...)
 		},

@@ -83,19 +83,12 @@ func (b *bench) add(name, litestream string) error {
 	if err != nil {
 		return err
 	}
-	program, err := found[0].Build(cacheDir(), b.dir)
+	program, err := found[0].Build(b.dir)
 	if litestream != "" {
 		name += " with Litestream"
 	}
 	b.setups = append(b.setups, setup{name: name, system: found[0], program: program, litestream: litestream})
 	return err
-}
-
-func cacheDir() string {
-	if dir := os.Getenv("KEELSON_CACHE"); dir != "" {
-		return dir
-	}
-	return os.ExpandEnv("$HOME/.cache/keelson")
 }
 
 // heading begins a Markdown table.

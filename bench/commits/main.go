@@ -111,10 +111,6 @@ type column struct {
 
 // columns builds the chosen systems of a kind, such as "-pg". other is the peer that has no such kind.
 func (s settings) columns(kind, other string) (columns []column, _ error) {
-	cache, err := harness.Cache()
-	if err != nil {
-		return nil, err
-	}
 	for i, name := range s.systems {
 		if name == other {
 			continue
@@ -130,7 +126,7 @@ func (s settings) columns(kind, other string) (columns []column, _ error) {
 		c := column{found[0].Copy(filepath.Base(name), i), name}
 		switch {
 		case known:
-			c.program, err = c.system.Build(cache, s.dir)
+			c.program, err = c.system.Build(s.dir)
 		case !filepath.IsAbs(name):
 			c.program, err = harness.BuildRelease(name)
 		}

@@ -71,12 +71,11 @@ func run(s settings) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(s.dir) }()
-	cache, err := harness.Cache()
-	if err = cmp.Or(err, os.Chmod(s.dir, 0o711)); err != nil { // the database may run as another user
+	if err := os.Chmod(s.dir, 0o711); err != nil { // the database may run as another user
 		return err
 	}
-	kine, kineErr := found[0].Build(cache, s.dir)
-	keelson, err := found[1].Build(cache, s.dir)
+	kine, kineErr := found[0].Build(s.dir)
+	keelson, err := found[1].Build(s.dir)
 	if err = cmp.Or(kineErr, err); err != nil {
 		return err
 	}

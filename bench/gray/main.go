@@ -4,7 +4,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,7 +16,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/bench/internal/systems"
-	"github.com/keelson-io/keelson/test/harness"
 )
 
 // settings has the flags.
@@ -98,9 +96,8 @@ type bench struct {
 
 // choose returns those of the named systems that -systems selects, and builds their programs.
 func (b bench) choose(names ...string) ([]systems.System, error) {
-	cache, cacheErr := harness.Cache()
 	chosen, err := systems.Find(strings.Split(b.systems, ","))
-	if err = cmp.Or(cacheErr, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	chosen = slices.DeleteFunc(chosen, func(s systems.System) bool { return !slices.Contains(names, s.Name) })
@@ -108,7 +105,7 @@ func (b bench) choose(names ...string) ([]systems.System, error) {
 		if b.programs[s.Name] != "" {
 			continue
 		}
-		if b.programs[s.Name], err = s.Build(cache, b.dir); err != nil {
+		if b.programs[s.Name], err = s.Build(b.dir); err != nil {
 			return nil, err
 		}
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/keelson-io/keelson/bench/internal/report"
 	"github.com/keelson-io/keelson/bench/internal/systems"
 	"github.com/keelson-io/keelson/bench/internal/workload"
-	"github.com/keelson-io/keelson/test/harness"
 )
 
 // layout is a way to host control planes.
@@ -73,15 +72,14 @@ func run(s settings) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	cache, err := harness.Cache()
-	if err = cmp.Or(err, os.Chmod(dir, 0o711)); err != nil { // PostgreSQL may run as another user
+	if err := os.Chmod(dir, 0o711); err != nil { // PostgreSQL may run as another user
 		return err
 	}
 	found, programs := map[string]systems.System{}, map[string]string{}
 	for _, system := range systems.All() {
 		if slices.ContainsFunc(layouts, func(l layout) bool { return l.system == system.Name }) {
 			found[system.Name] = system
-			if programs[system.Name], err = system.Build(cache, dir); err != nil {
+			if programs[system.Name], err = system.Build(dir); err != nil {
 				return err
 			}
 		}

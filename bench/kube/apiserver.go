@@ -70,11 +70,10 @@ func startAPIServer(ctx context.Context, system systems.System, release harness.
 		}
 		_ = os.RemoveAll(dir)
 	}
-	cache, err := harness.Cache()
-	if err = cmp.Or(dirErr, err, os.Chmod(dir, 0o711)); err != nil { // a database may run as another user
+	if err = cmp.Or(dirErr, os.Chmod(dir, 0o711)); err != nil { // a database may run as another user
 		return nil, stop, err
 	}
-	program, err := system.Build(cache, dir)
+	program, err := system.Build(dir)
 	if err != nil {
 		return nil, stop, err
 	}
@@ -172,9 +171,6 @@ current-context: x
 		"--token-auth-file=" + a.path("tokens"), "--authorization-mode=RBAC", "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-account-key-file=" + a.path("accounts.key"), "--service-account-signing-key-file=" + a.path("accounts.key"),
-	}
-	if strings.HasPrefix(server.Name, "kine") {
-		args = append(args, a.release.KineFlags()...)
 	}
 	return args, err
 }

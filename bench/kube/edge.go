@@ -140,10 +140,6 @@ func installedRelease(ctx context.Context, programs string) (harness.KubeRelease
 
 // startDatastores builds and starts the named systems. After an error it returns those that run.
 func startDatastores(ctx context.Context, names, root string) (planes []*controlPlane, err error) {
-	cache, err := harness.Cache()
-	if err != nil {
-		return nil, err
-	}
 	programs := map[string]string{}
 	for name := range strings.SplitSeq(names, ",") {
 		dir := filepath.Join(root, name)
@@ -153,7 +149,7 @@ func startDatastores(ctx context.Context, names, root string) (planes []*control
 		}
 		product, _, _ := strings.Cut(name, "-")
 		if programs[product] == "" {
-			if programs[product], err = system.Build(cache, filepath.Join(root, "bin")); err != nil {
+			if programs[product], err = system.Build(filepath.Join(root, "bin")); err != nil {
 				return planes, err
 			}
 		}

@@ -57,14 +57,13 @@ func split(list string) []string {
 }
 
 func buildColumns(s settings) ([]column, error) {
-	found, findErr := systems.Find([]string{"kine-pg", "keelson-pg"})
-	cache, err := harness.Cache()
-	if err = cmp.Or(findErr, err); err != nil {
+	found, err := systems.Find([]string{"kine-pg", "keelson-pg"})
+	if err != nil {
 		return nil, err
 	}
 	var columns []column
 	for _, system := range found {
-		program, err := system.Build(cache, s.dir)
+		program, err := system.Build(s.dir)
 		if err != nil {
 			return nil, err
 		}

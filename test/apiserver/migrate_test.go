@@ -76,14 +76,7 @@ func startKine(t *testing.T, kill bool) (*harness.Server, func(to string) []stri
 }
 
 func migrate(t *testing.T, backend *harness.Server, stop func(to string) []string, flag string) {
-	flags := []string{"--event-ttl=1h", flag} // else events would expire during the migration
-	if backend.Backend != harness.Etcd {
-		flags = append(flags, release(t).KineFlags()...)
-		if release(t).Minor() >= 37 { // kine omits the revision from a streamed page
-			flags = append(flags, "--feature-gates=EtcdRangeStream=false")
-		}
-	}
-	c := startOn(t, backend, flags...)
+	c := startOn(t, backend, "--event-ttl=1h", flag) // else events would expire during the migration
 	ns := c.namespace(t, "moving")
 	api := c.client.CoreV1().ConfigMaps(ns)
 	const n = 30

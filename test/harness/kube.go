@@ -20,7 +20,7 @@ type KubeRelease struct {
 
 // KubeReleases are the tested releases, newest first.
 var KubeReleases = []KubeRelease{
-	{KubeVersion, "test/tools/kubernetes-1.38", "go1.27.3"},
+	{KubeVersion, "test/tools/kubernetes-1.38", newerGo},
 	{"v1.37.3", "test/tools/kubernetes-1.37", ""},
 	{"v1.36.3", "test/tools/kubernetes-1.36", ""},
 	{"v1.34.3", "", ""},
@@ -56,15 +56,6 @@ func (r KubeRelease) Name() string { return fmt.Sprint("1.", r.Minor()) }
 func (r KubeRelease) Minor() int {
 	minor, _ := strconv.Atoi(strings.Split(r.Version, ".")[1]) // the versions are constants
 	return minor
-}
-
-// KineFlags returns the flags that kube-apiserver needs on kine. With ConsistentGetFromCache,
-// its updates and deletes have no else branch, and kine refuses such transactions.
-func (r KubeRelease) KineFlags() []string {
-	if r.Minor() < 38 {
-		return nil
-	}
-	return []string{"--feature-gates=ConsistentGetFromCache=false"}
 }
 
 // Build returns the path of one of the release's programs, and builds it unless it is in the cache.

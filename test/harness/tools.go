@@ -20,8 +20,11 @@ import (
 const (
 	EtcdVersion = "v3.7.5"
 	KubeVersion = "v1.38.0-rc.0" // the newest; see KubeReleases
-	KineVersion = "v0.17.8"
+	KineVersion = "v0.18.0"
 )
+
+// newerGo builds the programs that need a newer Go than keelson does.
+const newerGo = "go1.27.5"
 
 const rootModule = "module github.com/keelson-io/keelson\n"
 
@@ -40,7 +43,10 @@ var tools = map[string]tool{
 	"etcdutl": {"test/tools/etcd", "go.etcd.io/etcd/etcdutl/v3", EtcdVersion, "-s -w", nil},
 
 	// Built like kine's own releases. Without cgo it would have another SQLite.
-	"kine": {"bench/tools/kine", "github.com/k3s-io/kine", KineVersion, "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1"}},
+	"kine": {
+		"bench/tools/kine", "github.com/k3s-io/kine", KineVersion, "-s -w",
+		[]string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1", "GOTOOLCHAIN=" + newerGo},
+	},
 	"kine-oldest": {
 		"test/tools/kine-0.13", "github.com/k3s-io/kine", "v0.13.14", "-s -w", []string{"CGO_ENABLED=1", "CGO_CFLAGS=-DSQLITE_ENABLE_DBSTAT_VTAB=1 -DSQLITE_USE_ALLOCA=1"},
 	},

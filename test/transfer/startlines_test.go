@@ -123,17 +123,14 @@ type apiServer struct {
 }
 
 func startAPIServer(t *testing.T, dir string, pki harness.PKI, etcd string) apiServer {
-	release, err := harness.Kube()
-	testaid.Must(t, err)
 	address := harness.FreeAddress(t)
 	host, port, err := net.SplitHostPort(address)
 	testaid.Must(t, err)
-	flags := append(release.KineFlags(), "--etcd-servers="+etcd, "--bind-address="+host, "--secure-port="+port,
-		"--tls-cert-file="+pki.ServerCert, "--tls-private-key-file="+pki.ServerKey, "--client-ca-file="+pki.CA,
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+pki.ServerKey,
-		"--service-account-signing-key-file="+pki.ServerKey, "--service-cluster-ip-range=10.96.0.0/24")
-	if release.Minor() >= 37 { // kine omits the revision from a streamed page
-		flags = append(flags, "--feature-gates=EtcdRangeStream=false")
+	flags := []string{
+		"--etcd-servers=" + etcd, "--bind-address=" + host, "--secure-port=" + port,
+		"--tls-cert-file=" + pki.ServerCert, "--tls-private-key-file=" + pki.ServerKey, "--client-ca-file=" + pki.CA,
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=" + pki.ServerKey,
+		"--service-account-signing-key-file=" + pki.ServerKey, "--service-cluster-ip-range=10.96.0.0/24",
 	}
 	pair, err := tls.LoadX509KeyPair(pki.ClientCert, pki.ClientKey)
 	testaid.Must(t, err)

@@ -40,7 +40,6 @@ type Options struct {
 	Dir       string        // on the disk to be measured
 	Out       string        // the results file
 	Profiles  string        // directory for CPU profiles of the servers, if not empty
-	Cache     string
 	Log       func(format string, args ...any)
 }
 
@@ -167,7 +166,7 @@ func (r *Runner) build(ctx context.Context) error {
 	r.results.Systems = nil
 	for _, s := range r.Systems {
 		r.Log("building %s", s.Name)
-		program, err := s.Build(r.Cache, filepath.Join(r.scratch, "bin"))
+		program, err := s.Build(filepath.Join(r.scratch, "bin"))
 		if err != nil {
 			return err
 		}

@@ -18,31 +18,17 @@ const (
 // Build returns the program of a system. It builds the program unless it is in the cache.
 // keelson is built into dir for each run, with the flags of a release, so that another
 // build in the same checkout cannot affect the run.
-func (s System) Build(cache, dir string) (string, error) {
+func (s System) Build(dir string) (string, error) {
 	switch s.program {
 	case "etcd":
 		return harness.BuildTool("etcd")
 	case "floor":
 		return os.Executable()
 	case "kine":
-		return buildKine(filepath.Join(cache, "bin", "kine-"+KineVersion))
+		return harness.BuildTool("kine")
 	default:
 		return buildKeelson(filepath.Join(dir, "keelson"))
 	}
-}
-
-// buildKine builds with cgo and with the C compiler flags of kine's releases: without
-// cgo, kine would use another, slower SQLite.
-func buildKine(path string) (string, error) {
-	if _, err := os.Stat(path); err == nil {
-		return path, nil
-	}
-	root, err := harness.Root()
-	if err != nil {
-		return "", err
-	}
-	env := []string{"CGO_ENABLED=1", "CGO_CFLAGS=-O2 -DSQLITE_USE_ALLOCA=1"}
-	return path, goBuild(filepath.Join(root, "bench", "tools", "kine"), path, env, "github.com/k3s-io/kine")
 }
 
 func buildKeelson(path string) (string, error) {

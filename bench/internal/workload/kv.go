@@ -107,7 +107,7 @@ func (e *Env) checkWritten(ctx context.Context, last []string) error {
 }
 
 // The transactions below are those of kube-apiserver's etcd3 storage. Since 1.38 it omits the
-// else branches, which never run here, and which kine requires.
+// else branches, which never run here.
 
 func createTxn(ctx context.Context, c *clientv3.Client, key, value string, opts ...clientv3.OpOption) (*clientv3.TxnResponse, error) {
 	return c.Txn(ctx).

@@ -27,6 +27,9 @@ var idleFlags = []string{
 	"emulated-etcd-version", "poll-batch-size", "slow-sql-threshold", "slow-sql-warning-threshold",
 }
 
+// noHealthKey is a hidden switch of kine. keelson never creates that key.
+const noHealthKey = "disable-health-key"
+
 // t4Flags configure kine's t4 driver, and are refused. Their AWS_* variables are not: they are
 // often set for other reasons.
 var t4Flags = []string{
@@ -91,6 +94,7 @@ func parse(args, environ []string) (*settings, error) {
 	for _, name := range slices.Concat(idleFlags, t4Flags) {
 		f.String(name, "", "")
 	}
+	f.Bool(noHealthKey, false, "")
 	var err error
 	f.VisitAll(func(one *flag.Flag) {
 		variable := "KINE_" + strings.ToUpper(strings.ReplaceAll(one.Name, "-", "_"))

@@ -49,6 +49,7 @@ func TestFlags(t *testing.T) {
 		{"--compact-interval=5m --debug --log-format=json", "KINE_METRICS_ENABLE_PROFILING=true", "compact=5m0s cert= pprof=true log=json,debug"},
 		{"--compact-interval=500ms", "", "compact=1s "},
 		{"--endpoint=mysql://u@tcp(h)/d?innodb_snapshot_isolation=off&wait_timeout=600", "", "idle=[]"},
+		{"--disable-health-key --debug", "", "log=console,debug"},
 		{"--poll-batch-size 5 --s3-bucket=", "KINE_COMPACT_TIMEOUT=1s", "idle=[compact-timeout poll-batch-size]"},
 		{"", "KEELSON_QUOTA_BACKEND_BYTES=8GiB", "quota=8589934592"},
 		{secure, "KEELSON_TRUSTED_CA_FILE=ca.crt", "ca=ca.crt history=0s []"},

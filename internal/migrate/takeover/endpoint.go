@@ -32,9 +32,8 @@ type Options struct {
 
 func (o Options) hasTLS() bool { return o.CAFile+o.CertFile+o.KeyFile != "" }
 
-// Parse reads the value of kine's --endpoint. It opens nothing, and its errors never repeat
-// the text, which may contain a password.
-func Parse(endpoint string, opt Options) (Endpoint, error) {
+// parse reads an endpoint literally, as kine does before 0.17.10.
+func parse(endpoint string, opt Options) (Endpoint, error) {
 	scheme, rest, ok := strings.Cut(cmp.Or(endpoint, "sqlite://"), "://")
 	if !ok {
 		scheme = ""

@@ -11,6 +11,9 @@ func describe(e Endpoint, err error) string {
 	case *file:
 		return e.path
 	case shared:
+		if both, ok := e.server.(eitherServer); ok {
+			return describe(shared{both[0]}, nil) + " or " + describe(shared{both[1]}, nil)
+		}
 		if p, ok := e.server.(postgres); ok {
 			return p.url + p.pool
 		}
@@ -50,6 +53,8 @@ func TestParse(t *testing.T) {
 		{"mysql://u@tcp(h:1)/d?tls=false", ca, "mysql://u:@h:1/d?ssl-ca=%2Fa+ca&ssl-cert=&ssl-key=&ssl-mode=VERIFY_IDENTITY"},
 		{"mysql://u@tcp(h:1)/d", Options{CAFile: "ca", SkipVerify: true}, "mysql://u:@h:1/d?ssl-cert=&ssl-key=&ssl-mode=REQUIRED"},
 		{"mysql://u@tcp(h:1)/d?tls=skip-verify", ca, "mysql://u:@h:1/d?ssl-cert=&ssl-key=&ssl-mode=REQUIRED"},
+		{"mysql://u%3Ap%40tcp%28h%29%2Fd", Options{}, "mysql://u:p@h:3306/d?"},
+		{"mysql://u:p%40@tcp(h)/d", Options{}, "mysql://u:p%2540@h:3306/d? or mysql://u:p%40@h:3306/d?"},
 		{"postgres://u@h/d", ca, "/a ca"}, // the file is missing
 		{"sqlite:///data/", Options{}, "name a file"},
 		{"litestream://state.db", Options{}, "KEELSON_CONTINUOUS_BACKUP"},

@@ -18,6 +18,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
@@ -58,7 +59,21 @@ type Options struct {
 // postgres://user@host:port/database?parameters as in libpq,
 // mysql://user@tcp(host:port)/database?parameters as in Go's driver, or sqlite://path. A
 // missing password is taken from libpq's files and variables, or from MYSQL_PWD.
-func OpenURL(ctx context.Context, endpoint string, opt Options) (src *Source, err error) {
+//
+// If the endpoint does not work literally, it is percent-decoded, as kine 0.18 does.
+func OpenURL(ctx context.Context, text string, opt Options) (*Source, error) {
+	src, err := openURL(ctx, text, opt)
+	if err == nil || endpoint.DecodeKine(text) == text {
+		return src, err
+	}
+	src, decodedErr := openURL(ctx, endpoint.DecodeKine(text), opt)
+	if decodedErr != nil {
+		return nil, endpoint.BothFailed(err, decodedErr)
+	}
+	return src, nil
+}
+
+func openURL(ctx context.Context, endpoint string, opt Options) (src *Source, err error) {
 	scheme, rest, ok := strings.Cut(endpoint, "://")
 	if !ok {
 		return nil, fmt.Errorf("%w: write postgres://…, mysql://… or sqlite://…", ErrURL)

@@ -27,7 +27,7 @@ const (
 	lastASCII = "\x7f" // replaces lastKey on MySQL, where kine's keys are ASCII
 )
 
-// openKine prepares r if the server is kine, which always has the key /registry/health.
+// openKine prepares r if the server is kine. The older releases always have the key /registry/health.
 func (r *Reader) openKine(ctx context.Context) error {
 	resp, err := r.client.Get(ctx, "/registry/health")
 	if err != nil || resp.Header.ClusterId != 0 {
