@@ -6,6 +6,7 @@ toolchain go1.26.12
 
 require (
 	filippo.io/age v1.4.0
+	github.com/DataDog/datadog-agent/pkg/template v0.87.0
 	github.com/cockroachdb/datadriven v1.0.3
 	github.com/coreos/go-semver v0.3.1
 	github.com/coreos/go-systemd/v22 v22.8.0

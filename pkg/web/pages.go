@@ -6,12 +6,13 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"html/template"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	template "github.com/DataDog/datadog-agent/pkg/template/html"
 
 	"github.com/keelson-io/keelson/pkg/printable"
 )
@@ -19,12 +20,23 @@ import (
 //go:embed assets
 var assets embed.FS
 
-func parseTemplates(clocks template.FuncMap) *template.Template {
-	return template.Must(template.New("").Funcs(clocks).Funcs(template.FuncMap{
+// parseTemplates uses a copy of html/template that cannot call methods. The original finds them by name,
+// so the linker would keep every exported method in the program.
+func parseTemplates(z *zone) *template.Template {
+	return template.Must(template.New("").Funcs(templateFuncs(z)).ParseFS(assets, "assets/*.html"))
+}
+
+func templateFuncs(z *zone) template.FuncMap {
+	return template.FuncMap{
+		"clock": z.clock, "clockAfter": z.clockAfter, "zone": z.name, "now": time.Now,
 		"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
 		"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText,
+		"link": timelineView.Link, "linkBefore": timelineView.Before, "listed": timelineView.Listed,
+		"width": (*chart).Width, "height": (*chart).Height, "step": (*chart).Step,
+		"previous": objectView.Previous, "older": objectView.Older,
 		"compacted": func(c Change) bool { return c.compacted },
-	}).ParseFS(assets, "assets/*.html"))
+		"known":     func(at time.Time) bool { return !at.IsZero() },
+	}
 }
 
 // Handler serves the page.

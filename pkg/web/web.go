@@ -4,8 +4,8 @@
 // demand. Pages are rendered on the server. JavaScript only adds keyboard shortcuts, live
 // updates and incremental search, and reports the time zone.
 //
-// Invariant: stored data is always rendered as text. html/template escapes it, printable
-// reveals control characters, and the content security policy allows only page.js.
+// Invariant: stored data is always rendered as text. A copy of html/template escapes it,
+// printable reveals control characters, and the content security policy allows only page.js.
 package web
 
 import (

@@ -1,12 +1,13 @@
 package web
 
 import (
-	"html/template"
 	"net/http"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	template "github.com/DataDog/datadog-agent/pkg/template/html"
 )
 
 // zoneCookie is set by page.js. It has the name of the reader's time zone and its offset in minutes, as in Asia/Tokyo|540.
@@ -36,7 +37,7 @@ func zoneOf(r *http.Request) *zone {
 	} else if minutes, err := strconv.Atoi(offset); err == nil { // this machine may have no zone database
 		z.location = time.FixedZone("", minutes*60)
 	}
-	z.templates = parseTemplates(template.FuncMap{"clock": z.clock, "clockAfter": z.clockAfter, "zone": z.name, "now": time.Now})
+	z.templates = parseTemplates(z)
 	lastZone.Store(z)
 	return z
 }
