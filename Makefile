@@ -24,11 +24,11 @@ FUZZTIME ?= 20000x
 
 .PHONY: build
 build: ## build bin/keelson, one static file
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/keelson .
+	CGO_ENABLED=0 go build -trimpath $(TAGS) -ldflags '$(LDFLAGS)' -o bin/keelson .
 
 .PHONY: demo
 demo: build ## try undo and the web UI on a made-up incident
-	@CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o bin/keelson-demo ./internal/demo
+	@CGO_ENABLED=0 go build -trimpath $(TAGS) -ldflags '-s -w' -o bin/keelson-demo ./internal/demo
 	@exec bin/keelson-demo
 
 # kubeadm builds the name of the image from its imageRepository, "etcd" and its imageTag. It
@@ -43,7 +43,7 @@ PACK_IMAGE = cd image && go run . -programs $(CURDIR)/bin/image -license $(CURDI
 
 .PHONY: image
 image: ## build the container images for amd64 and arm64, into bin
-	@set -e; export GOWORK=off CGO_ENABLED=0 GOOS=linux GOFLAGS='-trimpath -buildvcs=false'; \
+	@set -e; export GOWORK=off CGO_ENABLED=0 GOOS=linux GOFLAGS='-trimpath -buildvcs=false $(TAGS)'; \
 	for GOARCH in amd64 arm64; do \
 		export GOARCH; programs=$(CURDIR)/bin/image/$$GOARCH/; \
 		go build -ldflags '$(LDFLAGS)' -o $$programs .; \
@@ -60,7 +60,7 @@ image-name: ## print the name of the image that make image builds
 	@echo '$(IMAGE_REPOSITORY)/etcd:$(IMAGE_TAG)'
 
 # A commit without a tag gets a development version.
-RELEASE = LDFLAGS='$(LDFLAGS)' SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) NFPM='$(NFPM)' packaging/release.sh
+RELEASE = TAGS='$(TAGS)' LDFLAGS='$(LDFLAGS)' SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) NFPM='$(NFPM)' packaging/release.sh
 PLATFORMS ?= linux/amd64 linux/arm64 linux/arm linux/riscv64 darwin/amd64 darwin/arm64
 CHECKSUMS = cd bin/release && LC_ALL=C sh -c 'sha256sum -- keelson*' > SHA256SUMS
 

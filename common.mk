@@ -8,9 +8,12 @@ path = $(if $(filter /%,$1),$1,$(ROOT)/$1)
 # Tools, and the programs that the tests build, are stored here.
 export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 
+# Every build omits gRPC's debug pages, which keelson does not serve: see "Size of the program" in ARCHITECTURE.md.
+TAGS := -tags=grpcnotrace
+
 # Tests, linters and tools are compiled as make build compiles, so they share its packages.
 # Only tests use Kubernetes' libraries, which compile much faster without optimization.
-AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath '-gcflags=k8s.io/...=-N -l -dwarf=false' '-gcflags=sigs.k8s.io/...=-N -l -dwarf=false'"
+AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath $(TAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' '-gcflags=sigs.k8s.io/...=-N -l -dwarf=false'"
 
 # make lint vets all code. Tests mostly wait, so more of them run at once than there are cores.
 TEST_FLAGS := -vet=off -count=1 -parallel 4 -timeout 30m $(if $(V),-v)

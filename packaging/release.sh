@@ -2,11 +2,11 @@
 # release.sh OS/ARCH… builds an archive for each platform into bin/release, and for Linux
 # the deb, rpm and apk packages. The same commit and version of Go give the same bytes.
 #
-# make packages and make release run it, and set LDFLAGS, SOURCE_DATE_EPOCH and NFPM. If
+# make packages and make release run it, and set TAGS, LDFLAGS, SOURCE_DATE_EPOCH and NFPM. If
 # CYCLONEDX names that program, each platform also gets a bill of materials. It needs GNU tar.
 set -eu
 umask 022
-export CGO_ENABLED=0 GOWORK=off GOFLAGS='-trimpath -buildvcs=false' GOARM=7
+export CGO_ENABLED=0 GOWORK=off GOFLAGS="-trimpath -buildvcs=false $TAGS" GOARM=7
 
 version=$(packaging/version.sh)
 
