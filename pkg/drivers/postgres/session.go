@@ -204,12 +204,6 @@ func (s *settings) readSettings(ctx context.Context, c *pgx.Conn, subscriber str
 	return found, nil
 }
 
-// trustsAnyName reports whether sslmode is verify-ca with the system's CAs, which libpq refuses.
-func (s *settings) trustsAnyName() bool {
-	t := s.pool.ConnConfig.TLSConfig
-	return t != nil && t.VerifyPeerCertificate != nil && t.RootCAs == nil
-}
-
 // login has the server's names for a session, which a pooler's may differ from.
 type login struct{ role, database string }
 

@@ -2,6 +2,9 @@ package postgres_test
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,8 +14,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
@@ -101,5 +106,63 @@ func TestTLS(t *testing.T) {
 			strings.Contains(err.Error(), pgtest.Password) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %s, and no password", name, err, tt.want)
 		}
+	}
+}
+
+// TestClientCertificate logs in with a certificate, which every connection must present, to whichever host.
+func TestClientCertificate(t *testing.T) {
+	tier.Gate(t)
+	ca, home := certtest.New(t), t.TempDir()
+	db, port := startTLS(t, ca)
+	ca.Write(t, filepath.Join(db.Dir(), "ca.crt"))
+	testaid.Must(t, db.Own(filepath.Join(db.Dir(), "ca.crt")))
+	testaid.Must(t, db.Stop())
+	for name, text := range map[string]string{
+		"pg_hba.conf":     "local all all trust\nhostssl all all samehost trust clientcert=verify-ca\n",
+		"postgresql.conf": "ssl_ca_file = '" + filepath.Join(db.Dir(), "ca.crt") + "'\n",
+	} {
+		testaid.Must(t, os.WriteFile(filepath.Join(db.Dir(), "data", name), []byte(text), 0o600))
+	}
+	testaid.Must(t, db.Start())
+
+	dir := filepath.Join(home, ".postgresql")
+	testaid.Must(t, os.Mkdir(dir, 0o700))
+	ca.Issue(t, dir, "postgresql")
+	cert, key, encrypted := filepath.Join(dir, "postgresql.crt"), filepath.Join(dir, "postgresql.key"), filepath.Join(dir, "encrypted.key")
+	text, err := os.ReadFile(key)
+	testaid.Must(t, err)
+	block, _ := pem.Decode(text)
+	block, err = x509.EncryptPEMBlock(rand.Reader, block.Type, block.Bytes, []byte("word"), x509.PEMCipherAES256) //nolint:staticcheck // libpq's format
+	testaid.Must(t, err)
+	testaid.Must(t, os.WriteFile(encrypted, pem.EncodeToMemory(block), 0o600))
+
+	for _, tt := range []struct {
+		home, params string
+		accepted     bool
+	}{
+		{dir, "", false},
+		{dir, "&sslcert=" + cert + "&sslkey=" + key, true},
+		{dir, "&sslcert=" + cert + "&sslkey=" + encrypted + "&sslpassword=word", true},
+		{home, "", true},
+		{home, "&sslcertmode=require", true},
+		{home, "&sslcertmode=disable", false},
+	} {
+		t.Setenv("HOME", tt.home)
+		url := fmt.Sprintf("postgres://%s@%%2Fnone:1,127.0.0.1:%s/postgres?sslmode=require%s", pgtest.User, port, tt.params)
+		parsed, err := libpq.Parse(url)
+		testaid.Must(t, err)
+		config, err := parsed.Config()
+		testaid.Must(t, err)
+		conn, err := pgx.ConnectConfig(t.Context(), config)
+		if (err == nil) != tt.accepted {
+			t.Fatalf("with HOME=%s and %q: %v", tt.home, tt.params, err)
+		}
+		if !tt.accepted {
+			continue
+		}
+		testaid.Must(t, conn.Close(t.Context()))
+		log, err := postgres.Open(t.Context(), postgres.Options{URL: url, Logger: sharedtest.Quiet()})
+		testaid.Must(t, err)
+		testaid.Must(t, log.Close())
 	}
 }

@@ -102,9 +102,7 @@ func parseURL(raw string) (*settings, error) {
 	if s.pool.HealthCheckPeriod <= 0 { // the pool would panic
 		return nil, fmt.Errorf("%w: pool_health_check_period must be positive", ErrURL)
 	}
-	if s.warnings = u.Warnings(); s.trustsAnyName() {
-		s.warnings = append(s.warnings, "sslmode=verify-ca without sslrootcert accepts any server with a certificate from a public CA: set sslrootcert, or use verify-full")
-	}
+	s.warnings = u.Warnings()
 	c := s.pool.ConnConfig
 	s.named, s.ambiguous = named, !named && setsSearchPath(c.RuntimeParams)
 	if s.attrs = c.ValidateConnect; s.attrs == nil {

@@ -36,11 +36,14 @@ func (s settings) secure(places []*pgconn.FallbackConfig) error {
 			continue
 		}
 		c.MinVersion, c.MaxVersion = oldest, newest
+		var err error
+		if c.Certificates, err = s.clientCertificates(); err != nil {
+			return err
+		}
 		if c.InsecureSkipVerify && c.VerifyPeerCertificate == nil {
 			continue // no certificate is verified, so none can be revoked
 		}
 		if lists == nil {
-			var err error
 			if lists, err = s.revocations(); err != nil {
 				return err
 			}
