@@ -147,7 +147,7 @@ func buildKeelson() (string, error) {
 		return path, goBuild(root, path, []string{"CGO_ENABLED=1"}, "-race", ".")
 	}
 	path := filepath.Join(bin, "keelson")
-	return path, goBuild(root, path, []string{"CGO_ENABLED=0"}, "-trimpath", ".") // as a release is built
+	return path, goBuild(root, path, []string{"CGO_ENABLED=0"}, "-trimpath", "-tags=grpcnotrace", ".") // as a release is built
 }
 
 // goBuild builds under a temporary name and then renames the program, so that it is there

@@ -39,21 +39,21 @@ func buildKeelson(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return path, goBuild(root, path, []string{"CGO_ENABLED=0"}, ".")
+	return path, goBuild(root, path)
 }
 
-func goBuild(dir, out string, env []string, pkg string) error {
+func goBuild(dir, out string) error {
 	if err := os.MkdirAll(filepath.Dir(out), 0o755); err != nil {
 		return err
 	}
 	tmp := fmt.Sprintf("%s.%d.tmp", out, os.Getpid())
 	defer func() { _ = os.Remove(tmp) }()
-	cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", tmp, pkg)
+	cmd := exec.Command("go", "build", "-trimpath", "-tags=grpcnotrace", "-ldflags", "-s -w", "-o", tmp, ".")
 	cmd.Dir = dir
 	// A go.work of the caller must not affect the dependencies.
-	cmd.Env = append(append(os.Environ(), "GOWORK=off"), env...)
+	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0")
 	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build %s in %s: %w\n%s", pkg, dir, err, output)
+		return fmt.Errorf("go build in %s: %w\n%s", dir, err, output)
 	}
 	return os.Rename(tmp, out)
 }
