@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-io/keelson/pkg/config"
 )
 
-var update = flag.Bool("update", false, "write docs/settings.md")
+var update = flag.Bool("update", false, "write docs/settings.md and docs/command-reference.md")
 
 const referenceHead = `# Settings
 
@@ -19,9 +19,21 @@ These are the server's flags. Each is also [an environment variable and a config
 keelson also accepts [most other flags of etcd](flags.md).
 `
 
-// TestReference: docs/settings.md has the flags as they are defined.
+// TestReference: the generated pages have the settings and the commands as they are defined.
 func TestReference(t *testing.T) {
-	const path = "../../docs/settings.md"
+	for path, want := range map[string]string{"../../docs/settings.md": settingsPage(), commandsPath: commandsPage()} {
+		if *update {
+			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if page, err := os.ReadFile(path); err != nil || string(page) != want {
+			t.Errorf("%s is out of date: run make reference (%v)", path, err)
+		}
+	}
+}
+
+func settingsPage() string {
 	markdown := strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`)
 	var want strings.Builder
 	want.WriteString(referenceHead + "\n| flag | meaning |\n|---|---|\n")
@@ -31,12 +43,5 @@ func TestReference(t *testing.T) {
 			fmt.Fprintf(&want, "| `%s` | %s |\n", flag, markdown.Replace(description))
 		}
 	}
-	if *update {
-		if err := os.WriteFile(path, []byte(want.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if page, err := os.ReadFile(path); err != nil || string(page) != want.String() {
-		t.Errorf("%s is out of date: run make reference (%v)", path, err)
-	}
+	return want.String()
 }

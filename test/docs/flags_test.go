@@ -67,6 +67,8 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/prometheus-operator.md": {"test/docs/operate_linux_test.go", "TestPrometheusOperatorPage"},
 	"docs/migration-by-hand.md":   {"test/transfer/page_test.go", "TestMigrationPage"},
 
+	"docs/command-reference.md": {"pkg/cmd/commandreference_test.go", "TestExamplesParse"}, // they are no procedure, so they are only parsed
+
 	"docs/start/look.md":     {"test/transfer/look_linux_test.go", "TestOwnCluster"},
 	"docs/reset.md":          {"test/docs/start_linux_test.go", "TestStartEdge"},
 	"docs/start/edge.md":     {"test/docs/start_linux_test.go", "TestStartEdge"},
