@@ -156,9 +156,36 @@ kubernetes-table: ## regenerate the table of Kubernetes' kinds
 	cd pkg/object/generate && go run . ../table.json.gz
 
 .PHONY: reference
-reference: ## generate the manual's lists of settings, status codes, automatic actions and metrics from the code
+reference: ## generate the manual's lists of commands, settings, status codes, automatic actions and metrics from the code
 	go test ./pkg/cmd ./internal/health ./internal/automatic -run '^TestReference$$' -update
 	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
+
+MDBOOK_VERSION := 0.5.2
+KEELSON_MDBOOK ?= $(KEELSON_CACHE)/mdbook-$(MDBOOK_VERSION)/bin/mdbook
+MERMAID_VERSION := 12.4.0
+MERMAID_SHA256 := 3cdf7c097d6c27ff134023e2ee41289663f35382a1b5591295d82df43bcce97b
+KEELSON_MERMAID ?= $(KEELSON_CACHE)/mermaid-$(MERMAID_VERSION)/package
+# The tests build other pages into other directories. The build empties SITE_TO.
+SITE_FROM := docs
+SITE_TO := bin/site
+
+.PHONY: site test-site
+site: $(KEELSON_MDBOOK) $(KEELSON_MERMAID) ## build the manual's website into bin/site, and check its links
+	$(AS_BUILT) go run ./internal/site -docs $(SITE_FROM) -out $(SITE_TO) -repository https://$(MODULE) \
+		-mdbook $(abspath $(KEELSON_MDBOOK)) -mermaid $(KEELSON_MERMAID)
+
+test-site:
+	cd test && $(GOTEST) ./site
+
+$(KEELSON_CACHE)/mdbook-%/bin/mdbook:
+	$(call conda,$(KEELSON_CACHE)/mdbook-$*,mdbook=$*,KEELSON_MDBOOK)
+
+# This is Mermaid's own build in a single file.
+$(KEELSON_CACHE)/mermaid-%/package:
+	@command -v npm >/dev/null || { echo "npm is missing: install it, or set KEELSON_MERMAID" >&2; exit 1; }
+	mkdir -p $(@D)
+	cd $(@D) && archive=$$(npm pack --loglevel=error @mermaid-js/tiny@$*) && \
+		echo "$(MERMAID_SHA256)  $$archive" | sha256sum -c - && tar -xzf "$$archive"
 
 .PHONY: transcripts
 transcripts: ## regenerate the expected output of commands in testdata; review the diff afterwards

@@ -8,7 +8,7 @@ jobs:
   test: # the jobs of .ci/run full
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long", "hostile"]'
+      jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long", "hostile", "site"]'
   vulnerabilities:
     runs-on: ubuntu-latest
     steps:
