@@ -3,6 +3,7 @@ package internal
 import (
 	"io/fs"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -56,6 +57,18 @@ func TestSameDependencyVersions(t *testing.T) {
 		if len(versions) > 1 {
 			t.Errorf("run go get %s@VERSION with one version for all of %v", module, versions)
 		}
+	}
+}
+
+// TestSQLiteHasItsLibc: SQLite is translated for one version of libc, and go get -u selects a newer one.
+func TestSQLiteHasItsLibc(t *testing.T) {
+	path, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", "{{.GoMod}}", "modernc.org/sqlite").Output()
+	testaid.Must(t, err)
+	theirs, err := os.ReadFile(strings.TrimSpace(string(path)))
+	testaid.Must(t, err)
+	want := regexp.MustCompile(`modernc.org/libc v\S+`).Find(theirs)
+	if want == nil || !strings.Contains(filesNamed(t, "go.mod")["go.mod"], string(want)+"\n") {
+		t.Errorf("go.mod must require %s", want)
 	}
 }
 

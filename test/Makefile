@@ -36,9 +36,9 @@ list:
 
 all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
 
-suites: ## run all suites of this module except hostile, which needs the machine to itself
+suites: ## run all suites of this module except hostile and site, which have their own jobs
 	$(call prebuild,$(CLUSTER_RELEASES))
-	$(GOTEST) -p 2 $$(go list ./... | grep -v /hostile$$)
+	$(GOTEST) -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
 	$(call prebuild)
@@ -132,10 +132,21 @@ managed patroni:
 # Under root, a database server runs as another user, who cannot read root's cache.
 DATABASES := $(if $(filter 0,$(shell id -u)),/var/cache/keelson-tests,$(KEELSON_CACHE))
 
-# Each variable can name the directory of a server's programs: MySQL 8.4 or newer, MySQL 5.7, and PostgreSQL 12.
+# Each variable can name the directory of a server's programs: MySQL 8.4 or newer; MySQL 5.7 and PostgreSQL 12, which are too old;
+# and the oldest supported ones, which the drivers' authors may not test.
 MYSQL_BIN = $(or $(KEELSON_MYSQL_BIN),$(DATABASES)/mysql-8.4/bin)
 KEELSON_OLD_MYSQL_BIN ?= $(DATABASES)/old-mysql-5.7/bin
 KEELSON_OLD_POSTGRES_BIN ?= $(DATABASES)/old-postgres-12/bin
+KEELSON_OLDEST_MYSQL_BIN ?= $(DATABASES)/mysql-8.0/bin
+KEELSON_OLDEST_POSTGRES_BIN ?= $(DATABASES)/old-postgres-13/bin
+
+.PHONY: oldest-servers
+oldest-servers: export KEELSON_MYSQL_BIN = $(KEELSON_OLDEST_MYSQL_BIN)
+oldest-servers: export KEELSON_POSTGRES_BIN = $(KEELSON_OLDEST_POSTGRES_BIN)
+oldest-servers: export KEELSON_TIER = full
+oldest-servers: $(KEELSON_OLDEST_MYSQL_BIN) $(KEELSON_OLDEST_POSTGRES_BIN) ## run the drivers' suites and contract on PostgreSQL 13 and MySQL 8.0
+	cd .. && $(GOTEST) ./pkg/drivers/postgres ./pkg/drivers/mysql -run '^Test(Log|Shared|Pipeline|TLS|ClientCertificate)$$'
+	$(MAKE) on-postgres on-mysql SUITES=contract
 
 servers: $(MYSQL_BIN) $(KEELSON_OLD_MYSQL_BIN) $(KEELSON_OLD_POSTGRES_BIN)
 	cd .. && KEELSON_MYSQL_BIN=$< KEELSON_OLD_MYSQL_BIN=$(KEELSON_OLD_MYSQL_BIN) KEELSON_OLD_POSTGRES_BIN=$(KEELSON_OLD_POSTGRES_BIN) \

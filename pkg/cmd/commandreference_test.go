@@ -41,7 +41,6 @@ func flagRows(flags *pflag.FlagSet) (rows []flagRow) {
 		var one pflag.FlagSet
 		one.AddFlag(f)
 		for usage, description := range describe(&one) {
-			usage = strings.TrimSuffix(usage, "[=true|false]")
 			rows = append(rows, flagRow{cli.GroupOf(f), "--" + f.Name, usage, description})
 		}
 	})

@@ -97,6 +97,7 @@ func describe(fs *pflag.FlagSet) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for line := range strings.Lines(fs.FlagUsages()) {
 			flag, description, _ := strings.Cut(strings.TrimSpace(line), "   ")
+			flag = strings.TrimSuffix(flag, "[=true|false]") // pflag's notation for a switch
 			if !yield(flag, strings.TrimSpace(description)) {
 				return
 			}

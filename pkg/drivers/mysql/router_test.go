@@ -37,3 +37,14 @@ func TestRouterWithoutServer(t *testing.T) {
 	}
 	_ = log.Close()
 }
+
+// TestShortGreeting: a URL with the port of MySQL's X protocol gives an error, not a panic.
+func TestShortGreeting(t *testing.T) {
+	t.Parallel()
+	server := proxy.ForTest(t, filepath.Join(testaid.ShortDir(t), "s"), func(c proxy.Conn) {
+		_, _ = c.Client.Write([]byte{5, 0, 0, 0, 11, 8, 5, 26, 0})
+	})
+	if _, err := suite.Open("mysql://root@/keelson?socket="+server.Address(), time.Second, sharedtest.Quiet()); err == nil {
+		t.Error("the log has opened")
+	}
+}
