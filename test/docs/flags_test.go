@@ -55,7 +55,6 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/undelete.md":                    {"test/docs/undelete_test.go", "TestUndeletePage"},
 	"docs/upgrading.md":                   {"test/docs/upgrading_test.go", "TestReleasedRollback"},
 
-	"docs/earlier-builds.md":      {"test/docs/upgrading_test.go", "TestReleasedRollback"},
 	"docs/two-nodes.md":           {"test/docs/nodes_linux_test.go", "TestTwoNodesPage"},
 	"docs/continuous-backup.md":   {"test/docs/backup_linux_test.go", "TestBackupPage"},
 	"docs/encryption.md":          {"test/docs/backup_linux_test.go", "TestBackupPage"},

@@ -51,7 +51,7 @@ func (m *machine) turnOptionsOn(address string) {
 
 func rollBackTo(t *testing.T, earlier string, allOptions bool) {
 	const service = "keelson --config-file=/etc/keelson/keelson.yaml"
-	page, old := docspage.Open(t, "docs/upgrading.md"), docspage.Open(t, "docs/earlier-builds.md", "Downgrade to such a build")
+	page := docspage.Open(t, "docs/upgrading.md")
 	address := docspage.Addresses(t, 1)[0]
 	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", address)}
 	m.Link("earlier", earlier)
@@ -89,7 +89,7 @@ func rollBackTo(t *testing.T, earlier string, allOptions bool) {
 	testaid.Must(t, generated.Set(m.Path("/etc/keelson/keelson.yaml"), [][2]string{{"max-txn-ops", "500"}}))
 	m.Run("export KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml; " + page.Take(t, "", "settings=")) // no service is installed
 	m.Run("grep -x 'max-txn-ops: 500' /etc/keelson/keelson.yaml")
-	edit := old.Take(t, "", "sed ")
+	edit := page.Take(t, "Downgrade", "sed ")
 	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
 		m.Run(edit)
 	}
@@ -102,7 +102,7 @@ func rollBackTo(t *testing.T, earlier string, allOptions bool) {
 	m.launch(service)
 	said := func(text string) bool { return strings.Contains(string(m.server.Log()), text) }
 	harness.Eventually(t, "the earlier version serves or exits", func() bool { return said("ready to serve") || said("keelson: ") })
-	edit = old.Take(t, "", "sed ")
+	edit = page.Take(t, "If the earlier version does not start", "sed ")
 	if said("--restore-if-empty needs --continuous-backup") {
 		m.Run(edit)
 		m.launch(service) // as Restart=always does
