@@ -20,7 +20,7 @@ type year struct {
 }
 
 func newYear(l *load) *year {
-	const add, renumber, repair = "Add or replace a node", "New addresses", "Repair the wiring"
+	const add, renumber, repair = "Add or replace a node", "New addresses", "Point Kubernetes at keelson again"
 	const replace, revive = "Replace a lost node", "When the majority is lost for good"
 	// The other commands of these pages run in test/docs.
 	command := func(page, section, prefix string) string { return docspage.Command(l.t, "docs/"+page, section, prefix) }

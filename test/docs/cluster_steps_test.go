@@ -54,14 +54,14 @@ func (ms *machines) joinWithToken(recovery *docspage.Page) {
 
 // restarts restarts the nodes one by one, and then all at once.
 func (ms *machines) restarts(start string) {
-	t, page, a := ms.t, ms.page, ms.all["a"]
-	restart := page.Take(t, clusterRestart, "systemctl restart")
+	t, a := ms.t, ms.all["a"]
+	restart := docspage.Command(t, "docs/maintenance.md", "", "systemctl restart")
 	for _, name := range []string{"a", "b", "c"} {
 		ms.all[name].systemctl(restart, start)
 		ms.all[name].Run("curl --silent --fail --cacert ca.crt --cert client.crt --key client.key https://" + ms.all[name].address + ":2379/readyz")
 		a.Run("etcdctl put " + name + " restarted")
 	}
-	together := page.Take(t, clusterRestart, "systemctl start --no-block")
+	together := docspage.Command(t, "docs/maintenance.md", "", "systemctl start --no-block")
 	for _, name := range []string{"a", "b", "c"} {
 		testaid.Must(t, ms.all[name].server.Stop())
 	}

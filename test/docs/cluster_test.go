@@ -18,7 +18,6 @@ const (
 	clusterDamaged  = "Replace the damaged node"
 	clusterRescue   = "Rescue the only node"
 	clusterMajority = "Force a survivor"
-	clusterRestart  = "Restart and upgrade"
 	clusterCompare  = "Compare the nodes"
 	clusterHung     = "A node whose disk hangs"
 )

@@ -48,7 +48,7 @@ func followJoinPage(t *testing.T, site *docspage.Site) {
 	}
 	onAll(nodes, renumber)
 	cp1.Until("keelson member list | grep -c ' up .*//10.0.1.' | grep 3")
-	cp1.Do(page.Steps(t, "Repair the wiring")())
+	cp1.Do(page.Steps(t, "Point Kubernetes at keelson again")())
 	keepsOptions(nodes...)
 }
 

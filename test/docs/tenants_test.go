@@ -27,6 +27,9 @@ func TestTenantsPage(t *testing.T) {
 		link(t, m.Path(user), m.Path(user+".crt"))
 	}
 	settings := page.File(t, "Prepare the server")
+	for _, key := range []string{"listen-client-urls:", "cert-file:", "key-file:", "trusted-ca-file:", "client-cert-auth:"} {
+		settings += docspage.Command(t, "docs/tls.md", "Serve clients over TLS", key) + "\n"
+	}
 	second := strings.NewReplacer("10.0.0.5", "10.0.0.6", "keelson.sock", "second.sock").Replace(settings)
 	for name, text := range map[string]string{"first": settings, "second": second} {
 		testaid.Must(t, os.WriteFile(m.Path(name+".yaml"), []byte(m.Here(text)), 0o600))
