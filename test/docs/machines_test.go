@@ -151,7 +151,9 @@ func (m *machine) members(names ...string) map[string]member {
 // has checks that the cluster has these keys.
 func (m *machine) has(keys ...string) {
 	m.t.Helper()
-	if got := strings.Fields(m.Run("etcdctl get --prefix '' --keys-only")); !slices.Equal(got, keys) {
+	got := strings.Fields(m.Run("etcdctl get --prefix '' --keys-only"))
+	got = slices.DeleteFunc(got, func(key string) bool { return strings.HasPrefix(key, ".keelson/nodes/") }) // records of former members
+	if !slices.Equal(got, keys) {
 		m.t.Errorf("the keys are %q, want %q", got, keys)
 	}
 }

@@ -20,7 +20,7 @@ func TestAnotherPeerPort(t *testing.T) {
 	}
 	cp1.Until("keelson status | grep 'can lose 1 node'")
 	cp4 := newNode(cp1, 4)
-	cp4.Run("keelson join --yes 10.0.0.1:12380 --address=10.0.0.4:12380")
+	cp4.Run("keelson join --yes 10.0.0.1:12380")
 	cp1.Until("keelson member list | grep -c ' up .*:12380 ' | grep 4")
 	hasNamespaces(append(nodes, cp4), "default")
 }
