@@ -40,7 +40,7 @@ func (w *world) startMonitor() {
 // checkAlarms judges each report that the operator gets from a wanted machine.
 func (w *world) checkAlarms(m *machine, r *health.Report) {
 	tolerated := w.destroyed <= w.tolerates && !w.overlapped
-	harmless := (w.destroyed == 0 || tolerated) && !w.rewound && !w.hasUninvited()
+	harmless := (w.destroyed == 0 || tolerated) && !w.rewound && !w.split && !w.hasUninvited()
 	if harmless && hasProblem(r, originCodes...) {
 		w.fail(ruleFalseAlarm, "%s reports %v", m, r.Problems)
 	}

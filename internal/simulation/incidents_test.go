@@ -597,7 +597,7 @@ func (a *actor) oldNodesReturn() {
 	old := shuffled(a.random, a.with(outlived))
 	old = old[:1+a.random.IntN(len(old))]
 	if len(old) > 1 { // as a majority, they can serve and make backups
-		a.lineage.copied = true
+		a.lineage.copied, a.split = true, true
 	}
 	a.bootAll(old)
 	a.pause(2 * time.Minute)

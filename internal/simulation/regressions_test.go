@@ -47,6 +47,8 @@ var regressions = map[string]string{
 		"+lost-disks:721539 +lost-disks:465570 +replace:227408",
 	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",
 	"short-lived server": "6165 bucket-away:613012 lost-machines:995723 lost-machines:162464 rollback:626002 lost-machines:183617",
+	"old majority finds a later snapshot": "8452 restore:3943 longer-retention:288869 reboot:417173 longer-retention:284496 restart:527886 " +
+		"+move-leader:113480 longer-retention:918042 kill:881507 lost-machines:107719 +new-address:173852 old-nodes-return:477827",
 	"lost snapshot file": "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 }
 

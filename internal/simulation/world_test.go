@@ -46,6 +46,7 @@ type round struct {
 	tolerates     int    // how many machines may fail, according to keelson status
 	destroyed     int    // machines or disks
 	rewound       bool   // the operator has put older data in place, so even writes that were backed up can be missing
+	split         bool   // a second cluster may have served, which really lacks writes, and reports that through the shared backups
 	needsOperator bool   // an incident may not heal by itself
 	overlapped    bool   // incidents have begun while others were in progress
 	told          string // how the operator has learned that writes may be lost

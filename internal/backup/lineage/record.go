@@ -15,7 +15,8 @@
 //
 // # Limits
 //
-//   - A clone of all nodes of a cluster, or of a database under the same URL, keeps its series.
+//   - A clone of all nodes of a cluster, or of a database under the same URL, keeps its series. So does a recovered
+//     cluster: if the old majority returns and finds later backups, both clusters report its rollback.
 //   - A moved disk cannot be told from an up-to-date clone of an offline site, which hides its original until that is back.
 //   - Instances that name one database by different hosts count as copies of each other.
 package lineage
