@@ -1,9 +1,11 @@
 package lineage
 
 import (
+	"crypto/fips140"
 	"crypto/hmac"
 	"crypto/sha256"
 	"fmt"
+	"hash"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -60,7 +62,8 @@ func databaseOf(url string) string {
 
 // keyedHash hides the machine ID, as machine-id(5) asks.
 func keyedHash(key, subject string) string {
-	mac := hmac.New(sha256.New, []byte(key))
+	var mac hash.Hash
+	fips140.WithoutEnforcement(func() { mac = hmac.New(sha256.New, []byte(key)) }) // or a short machine name panics
 	mac.Write([]byte("keelson " + subject))
 	return fmt.Sprintf("%.8x", mac.Sum(nil))
 }
