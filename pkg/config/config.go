@@ -271,9 +271,6 @@ func reason(err error) string {
 	if !ok || invalid.Unwrap() == nil {
 		return err.Error()
 	}
-	if strings.Contains(invalid.GetFlag().Value.Type(), "int") && errors.As(err, new(*strconv.NumError)) {
-		return "not a whole number in range"
-	}
 	return invalid.Unwrap().Error()
 }
 

@@ -109,7 +109,7 @@ func TestSpellings(t *testing.T) {
 		{"strict-reconfig-check", "N", "false"}, {"enable-v2", "no", "false"}, {"enable-pprof", "True", "true"},
 		{"feature-gates", "PriorityRequest=yes", "PriorityRequest=true"},
 		{"snapshot-count", "1e+06", "1000000"}, {"max-wals", "1e+06", "1000000"}, {"election-timeout", "5e+03", "5000"},
-		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "1.5e+00", "not a whole number"},
+		{"auth-token-ttl", "1e+06", "1000000"}, {"max-txn-ops", "1.5e+00", "must be a non-negative integer"},
 		{"max-txn-ops", "007", "7"}, {"max-txn-ops", "090", "90"}, {"max-txn-ops", "0o10", "8"}, {"max-wals", "010", "10"},
 		{"quota-backend-bytes", "010GiB", "10737418240"}, {"corrupt-check-time", "010000000", "with a unit"},
 		{"unix-socket-mode", "0660", "0660"}, {"unix-socket-mode", "660", "0660"}, {"unix-socket-mode", "0o640", "0640"},

@@ -84,7 +84,8 @@ func TestS3Fails(t *testing.T) {
 		"other content": {8, func(s *storage) func(http.ResponseWriter, *http.Request) bool {
 			return func(_ http.ResponseWriter, r *http.Request) bool {
 				if r.Method == http.MethodGet {
-					_, _ = s.Backend.PutObject(bucket, "some/prefix/backup", map[string]string{}, strings.NewReader("Keelson\n"), 8, nil)
+					headers := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)}
+					_, _ = s.Backend.PutObject(bucket, "some/prefix/backup", headers, strings.NewReader("Keelson\n"), 8, nil)
 				}
 				return false
 			}
