@@ -170,11 +170,11 @@ gray: ## compare the pauses that one sick node causes, failovers, and three dist
 failovers: ## the part of gray that counts the writes which fail when the leader is lost (3 minutes)
 	$(BENCH_RUN) ./gray $(BENCH_FLAGS) $(BENCH_GRAY) -rows crash,power-loss,freeze,stall,restart,move-leader
 
-# For example, BENCH_SLOWDB='-rows commit-3-five -releases 0a3d92f3' prints only this row.
+# For example, BENCH_SLOWDB='-rows commit-3-five' prints only this row.
 BENCH_SLOWDB ?= -readme README.md
 
 .PHONY: slowdb
-slowdb: ## compare failed writes while PostgreSQL is slow or away, also with earlier releases; needs root, nft and cc (8 minutes)
+slowdb: ## compare failed writes while PostgreSQL is slow or away; needs root, nft and cc (8 minutes)
 	$(BENCH_RUN) ./slowdb $(BENCH_SLOWDB)
 
 .PHONY: witness

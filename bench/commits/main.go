@@ -64,7 +64,7 @@ func main() {
 	list(&s.servers, "servers", "1,3,5,raft", "`numbers` of servers on PostgreSQL, or raft for three nodes", parseServers)
 	list(&s.commits, "commits", "3ms,10ms,30ms", "`times` of PostgreSQL's syncs, in whole milliseconds", time.ParseDuration)
 	list(&s.loads, "loads", "50/s,300/s,30,300", "`loads`: writes a second, or a number of busy clients", parseLoad)
-	list(&s.systems, "systems", "kine,etcd,0a3d92f3,keelson", "`names`: kine, etcd, keelson, or a commit or absolute path of another keelson",
+	list(&s.systems, "systems", "kine,etcd,keelson", "`names`: kine, etcd, keelson, or a commit or absolute path of another keelson",
 		func(name string) (string, error) { return name, nil })
 	flag.IntVar(&s.rounds, "rounds", 1, "how often each cell is measured")
 	flag.DurationVar(&s.window, "duration", 3*time.Second, "how long each measurement takes")

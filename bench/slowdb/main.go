@@ -31,7 +31,7 @@ type settings struct {
 func main() {
 	var s settings
 	flag.StringVar(&s.rows, "rows", "", "`names` of the faults, separated by commas; all if empty")
-	flag.StringVar(&s.releases, "releases", "0a3d92f3", "`commits` of keelson to compare with, separated by commas")
+	flag.StringVar(&s.releases, "releases", "", "`commits` of keelson to compare with, separated by commas")
 	flag.DurationVar(&s.window, "duration", 20*time.Second, "how long writes are counted during a fault that does not end")
 	flag.StringVar(&s.dir, "dir", os.TempDir(), "`directory` for the data; the database's user must have access")
 	flag.StringVar(&s.readme, "readme", "", "Markdown `file` in which to replace the table")

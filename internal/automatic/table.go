@@ -92,7 +92,7 @@ var actions = []Row{{
 var noticeable = []Row{{
 	Job: jobs.StartupRestore, Switch: "`--restore-if-empty`", Page: "restore-at-startup.md",
 	Trigger: "The server starts without data.",
-	Changes: "It restores the newest sound backup, and waits while a newer one may exist.",
+	Changes: "It restores the newest intact backup, and waits while a newer one may exist.",
 }, {
 	Job: jobs.Lineage, Page: "backup.md",
 	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine.",
@@ -171,7 +171,7 @@ var noticeable = []Row{{
 	Changes: "The server connects to that host.",
 }, {
 	Job: jobs.Reopen, Page: "postgres.md",
-	Trigger: "A shared database has lost writes, a node receives a snapshot, or a full disk has space again.",
+	Trigger: "A shared database has lost writes, a node receives a copy of the leader's database, or a full disk has space again.",
 	Changes: "The data is loaded again, and clients restart their watches.",
 }, {
 	Job: jobs.FileCheck, Page: "damage.md",

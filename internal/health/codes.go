@@ -243,7 +243,7 @@ var codeTable = []struct {
 	{"Disks, quotas and damage", []meaning{
 		{
 			CodeDiskFull, problem, "A server's disk is full or nearly full.",
-			"Enlarge the disk, or remove other programs' files. Never delete files in the data directory.", "limits.md#a-full-disk",
+			"Enlarge the disk, or remove other programs' files. In the data directory, delete only safety copies.", "limits.md#a-full-disk",
 		},
 		{
 			CodeDiskLow, problem | warning, "A server's disk is short of space; this is only a warning while keelson itself has enough.",
@@ -295,10 +295,10 @@ var codeTable = []struct {
 		{
 			CodeBehind, problem, "A node answers, but cannot serve current data.",
 			"After a restart, wait until it has caught up. Otherwise check its log, its disk and its network to the leader.",
-			"cluster.md#restart-and-upgrade",
+			"maintenance.md#reboot-a-node",
 		},
 		{
-			CodeSnapshot, problem, "A node is receiving a snapshot of the cluster's data.",
+			CodeSnapshot, problem, "A node is receiving a copy of the cluster's data.",
 			"Wait, and keep the node running.", "cluster-recovery.md#replace-a-lost-node",
 		},
 		{
@@ -351,7 +351,7 @@ var codeTable = []struct {
 			"Stop the cluster that is not wanted, and keep its data directories.", "cluster-recovery.md#nodes-that-started-empty",
 		},
 		{
-			CodeOtherHistory, problem, "Two nodes have different histories, so they belong to separate clusters.",
+			CodeOtherHistory, problem, "Two nodes have unrelated Raft logs, so they belong to separate clusters.",
 			"Keep all data directories, because either side may have the only copy of the data.",
 			"cluster-recovery.md#nodes-that-started-empty",
 		},
@@ -582,7 +582,7 @@ var codeTable = []struct {
 		},
 		{
 			CodeUnwired, problem, "The configuration of Kubernetes on this machine no longer points to keelson.",
-			"Run `keelson join` on this machine.", "join.md#repair-the-wiring",
+			"Run `keelson join` on this machine.", "join.md#point-kubernetes-at-keelson-again",
 		},
 	}},
 }

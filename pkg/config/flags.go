@@ -144,7 +144,7 @@ func (c *Config) limitFlags(f *pflag.FlagSet) {
 func (c *Config) compactionFlags(f *pflag.FlagSet) {
 	s := &c.Server
 	f.StringVar(&s.AutoCompactionMode, "auto-compaction-mode", s.AutoCompactionMode, "`mode` of automatic compaction: periodic (keep a span of time) or revision (keep a number of revisions)")
-	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of history that automatic compaction keeps; in periodic mode, give a duration such as 5m or a number of hours; in revision mode, give a number of revisions; 0 disables automatic compaction; use 0 with kube-apiserver, which runs its own compaction")
+	f.StringVar(&s.AutoCompactionRetention, "auto-compaction-retention", s.AutoCompactionRetention, "`length` of the past that automatic compaction keeps; in periodic mode, give a duration such as 5m or a number of hours; in revision mode, give a number of revisions; 0 disables automatic compaction; use 0 with kube-apiserver, which runs its own compaction")
 	f.DurationVar(&s.HistoryRetention, "history-retention", 0, "`time` to keep compacted versions, including deleted Secrets; only keelson's own commands can read this history; 0 deletes the history; if you remove this flag, the history continues for one more retention period (default: no history)")
 	f.Int64Var(&s.HistoryMaxBytes, "history-max-bytes", s.HistoryMaxBytes, "`bytes` of disk space for the compressed history; at this limit, or when the disk is nearly full, versions of noisy objects are dropped first, and then the oldest")
 	f.BoolVar(&s.HistoryEvents, "history-events", false, "also keep Kubernetes Events and Leases in the history")
@@ -169,7 +169,7 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is written to the continuous backup")
 	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
-	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the newest sound backup, continuous or snapshot; do not start while a newer one cannot be read")
+	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the newest intact backup, continuous or snapshot; do not start while a newer one cannot be read")
 	f.StringVar(&b.RestoreOrigin, "restore-origin", "", "`whose` backups --restore-if-empty may restore: own for only this machine's, or any (default any)")
 	f.StringVar(&b.MachineName, "machine-name", "", "`name` that identifies this machine in backups; it must be unique to the machine and its replacements (default: the host name, machine ID and network adapters together)")
 	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files (default none)")

@@ -120,7 +120,7 @@ func (c *checker) advice(kind check.Kind) string {
 	case kind == check.KindAlarm, c.node && kind == check.KindColumn:
 		return ""
 	case kind == kindRetired:
-		return `keep this data directory, and follow "Conflicting histories" in docs/cluster-recovery.md`
+		return `keep this data directory, and follow "Conflicting Raft logs" in docs/cluster-recovery.md`
 	case c.node:
 		return "while a majority of the cluster is healthy, remove this node from the cluster and add it again with an empty data directory: it then gets the data of the other nodes; otherwise, or if it is the only node, keep its directory, and see the options that this prints: " + repair
 	case kind == check.KindLease, kind == check.KindAuth:

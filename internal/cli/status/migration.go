@@ -23,7 +23,7 @@ func addMigration(ctx context.Context, r *health.Report, root fs.FS) {
 		r.Verdict = health.Unhealthy
 		r.Problems = append(r.Problems, health.CodeUnwired.Problem(
 			"The Kubernetes API on this machine may be down: "+fault+".",
-			"Run keelson join here. If a tool has rewritten the files, give it keelson's endpoint: see docs/join.md#repair-the-wiring."))
+			"Run keelson join here. If a tool has rewritten the files, give it keelson's endpoint: see docs/join.md#point-kubernetes-at-keelson-again."))
 	}
 	if p == nil {
 		return

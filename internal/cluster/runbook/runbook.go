@@ -54,7 +54,7 @@ const (
 	OtherCluster Hint = ": keep every data directory, and see " + startedEmpty + ". After a restore, the nodes that you missed have the old data: stop them, and restore them too"
 	OtherOrigin  Hint = ": keep every data directory, and follow " + startedEmpty
 	Conflict     Hint = ". This node may hold the only copy of acknowledged writes, and its data directory must be kept: " +
-		`see "Conflicting histories" in docs/cluster-recovery.md`
+		`see "Conflicting Raft logs" in docs/cluster-recovery.md`
 	LostEntries      Hint = Conflict + ". Then " + Rejoin
 	OtherIncarnation Hint = ". Bring the member's data back, or " + Rejoin + ". Only if you meant to restore a backup on every node: " +
 		"one was missed, so stop all nodes, and restore the backup on all of them again (docs/restore.md)"

@@ -32,6 +32,7 @@
 //     connections than the replicas that start at once.
 //   - Only leases with keys survive. An export restarts their TTLs, and gives new revisions to all but the first key of
 //     a transaction. A later takeover keeps the users and roles of keelson's old data, unless that was removed.
+//   - --listen-address is not percent-decoded, unlike in kine 0.18.
 //   - With --trusted-ca-file, metrics over TLS need a client certificate, unlike in kine.
 package takeover
 

@@ -49,7 +49,7 @@ func metrics(stats func() Stats) []prometheus.Collector {
 		m.Func("unnotified_appends_total", "Batches of writes that were not announced to other instances, because the database refused the notification.", func() float64 { return float64(stats().Unnotified) }),
 		m.Func("rebased_appends_total", "Batches of writes that the database accepted although other instances had written meanwhile.", func() float64 { return float64(stats().Rebased) }),
 		m.Bool("listening", "Whether this instance receives notifications of other instances' writes. Without notifications, it polls more often.", func() bool { return stats().Listening }),
-		m.Bool("shares_fsyncs", "Whether commits share their fsync. They do not while a server of an older release uses the database.",
+		m.Bool("shares_fsyncs", "Whether commits share their fsync.",
 			func() bool { return stats().SharesFsyncs }),
 	)
 }
