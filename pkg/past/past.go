@@ -31,6 +31,9 @@ var ErrThinned = errors.New("its versions from that time were thinned out, becau
 // ErrPurged means that the version that a key had at the revision was removed on request.
 var ErrPurged = errors.New("its versions from that time were purged")
 
+// ErrEnough is the cause with which a caller cancels a scan that it does not need to finish. The Reader then stays usable.
+var ErrEnough = errors.New("enough")
+
 // ErrFuture means that the source has not reached the revision.
 var ErrFuture = errors.New("it is newer than the newest")
 

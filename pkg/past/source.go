@@ -33,16 +33,28 @@ func (s *source) Revisions() (newest, compacted int64) {
 	return state.Revision, state.Compacted
 }
 
-// errStop ends a scan early.
-var errStop = errors.New("enough")
+// errStop ends a scan at its last revision.
+var errStop = errors.New("the revision is reached")
 
 // reportEvery is the number of records between progress updates.
 const reportEvery = 1000
 
 // records calls fn with the selected records up to revision.
 func (s *source) records(ctx context.Context, sel Selection, revision int64, fn func(*eventlog.Record) error) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	// An interrupted query takes a database's transaction with it, so ErrEnough only takes effect between records.
+	scan, interrupt := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer interrupt(nil)
+	stop := context.AfterFunc(ctx, func() {
+		if cause := context.Cause(ctx); !errors.Is(cause, ErrEnough) {
+			interrupt(cause)
+		}
+	})
+	defer stop()
 	var done snapshot.Progress
-	err := s.Records(ctx, func(r *eventlog.Record) error {
+	err := s.Records(scan, func(r *eventlog.Record) error {
 		if r.Revision.Main > revision {
 			return errStop
 		}

@@ -83,12 +83,12 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 
 // HasVersions reports whether a selected key exists or was deleted. It reads only keys.
 func (o *Store) HasVersions(ctx context.Context, s past.Selection) (found bool, err error) {
-	scan, stop := context.WithCancel(ctx)
-	defer stop()
+	scan, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	keys := past.Selection{Ranges: s.Ranges, Match: func(key []byte) bool {
 		if s.Match == nil || s.Match(key) {
 			found = true
-			stop()
+			stop(past.ErrEnough)
 		}
 		return false
 	}}

@@ -19,13 +19,13 @@ func (o *Store) OtherPrefixes(ctx context.Context, instead bool) ([]string, erro
 		r, ranges = restricted.Reader, restricted.readable
 	}
 	// Match sees every key without its value being read. Only cancelling ends that scan early.
-	scan, stop := context.WithCancel(ctx)
-	defer stop()
+	scan, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
 	found, current := make(map[string]bool), false
 	match := func(key []byte) bool {
 		if rest, ok := strings.CutPrefix(string(key), o.Prefix); ok && instead && !current {
 			if _, _, _, current = object.ParseKey(rest); current {
-				stop()
+				stop(past.ErrEnough)
 			}
 		}
 		if prefix, ok := PrefixOf(string(key)); ok && !current {

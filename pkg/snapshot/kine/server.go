@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -67,10 +68,10 @@ func OpenURL(ctx context.Context, text string, opt Options) (*Source, error) {
 		return src, err
 	}
 	src, decodedErr := openURL(ctx, endpoint.DecodeKine(text), opt)
-	if decodedErr != nil {
-		return nil, endpoint.BothFailed(err, decodedErr)
+	if decodedErr == nil || errors.Is(decodedErr, ErrRunning) || errors.Is(decodedErr, snapshot.ErrInvalid) { // it has got in
+		return src, decodedErr
 	}
-	return src, nil
+	return nil, endpoint.BothFailed(err, decodedErr)
 }
 
 func openURL(ctx context.Context, endpoint string, opt Options) (src *Source, err error) {
@@ -151,6 +152,9 @@ func firstValues(raw string) string {
 
 func (s *Source) openPostgres(ctx context.Context, raw string, opt Options) error {
 	raw = firstValues(raw)
+	if lenient, err := url.Parse(raw); err == nil && lenient.Fragment == "" && strings.Count(raw, "@") > 1 {
+		raw = lenient.String() // kine accepts an @ in the password, and libpq does not
+	}
 	u, err := libpq.Parse(raw)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrURL, err)
