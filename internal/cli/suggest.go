@@ -23,6 +23,9 @@ func NoArgs(cmd *cobra.Command, args []string) error {
 	if agekey.IsPrivate(args[0]) {
 		return config.Usagef("unexpected argument, which is a private key: put it in a file, and name that with --backup-identity-file")
 	}
+	if strings.Contains(args[0], "://") && strings.ContainsAny(args[0], "@?") { // it may have a password
+		return config.Usagef("unexpected argument, which is a URL: put it after a flag, as in --datastore=URL or --from=URL")
+	}
 	hint := "keelson --help lists flags and commands"
 	switch args[0] {
 	case "serve", "server", "start", "run":

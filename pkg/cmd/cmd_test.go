@@ -62,6 +62,7 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"--data-directory=x"}, "keelson: unknown flag --data-directory; did you mean --data-dir?"},
 		{[]string{"please"}, `keelson: unexpected argument "please": keelson --help`},
 		{[]string{"AGE-SECRET-KEY-1X"}, "keelson: unexpected argument, which is a private key: put it in a file"},
+		{[]string{"postgres://u:secret@h/d"}, "keelson: unexpected argument, which is a URL: put it after a flag"},
 		{[]string{"serve"}, `keelson: unexpected argument "serve": keelson serves when it is started without a command`},
 		{[]string{"put", "a", "b"}, `keelson: unexpected argument "put": use etcdctl for this`},
 		{[]string{"--client-cert-auth", "true"}, "--client-cert-auth=true"},
