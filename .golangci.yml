@@ -76,6 +76,8 @@ linters:
     rules:
       - linters: [revive]
         text: comment on exported (var|const) \w+ should be of the form # ours: "ErrX: what it means"
+      - linters: [staticcheck]
+        text: 'SA1019: age\..*X25519' # users have such keys, and keelson accepts the post-quantum ones too
       - path: _test\.go
         linters: [funlen, forbidigo, unparam]
 

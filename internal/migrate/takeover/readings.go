@@ -24,7 +24,7 @@ func Parse(text string, opt Options) (Endpoint, error) {
 	case decodedErr != nil:
 		return literal, err
 	case err != nil:
-		return decoded, nil
+		return decoded, decodedErr
 	}
 	switch literal := literal.(type) {
 	case shared:
