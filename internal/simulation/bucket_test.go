@@ -41,6 +41,7 @@ type bucket struct {
 	keeps   int        // how many snapshots must stay
 	shipper *machine   // of the newest part of the continuous backup
 	claims  []*machine // that have claimed the continuous backup since the shipper last changed
+	late    []*machine // that were superseded, and may still complete the one upload that they had in flight
 }
 
 func newBucket(w *world) *bucket {
@@ -103,6 +104,7 @@ func (b *bucket) serve(answer *httptest.ResponseRecorder, r *http.Request) {
 }
 
 // shipped checks that the writer of the continuous backup changes only with a claim, and never to a copy of a running site.
+// Nobody can recall a request, so a link that heals may deliver a superseded writer's last upload.
 func (b *bucket) shipped(m *machine, name string) {
 	if m.role == stray || m.role == outlived && m.on {
 		b.w.fail(ruleOneShipper, "%s, which is only a copy, has written %s", m, name)
@@ -111,9 +113,14 @@ func (b *bucket) shipped(m *machine, name string) {
 		return
 	}
 	i := slices.Index(b.claims, m)
+	if late := slices.Index(b.late, m); i < 0 && late >= 0 {
+		b.late = slices.Delete(b.late, late, late+1)
+		return
+	}
 	if i < 0 {
 		b.w.fail(ruleOneShipper, "%s has written %s without a claim, after %s had taken over", m, name, b.shipper)
 	}
+	b.late = append(slices.Concat(b.late, b.claims[:i]), b.shipper)
 	b.shipper, b.claims = m, b.claims[i+1:]
 }
 
