@@ -37,7 +37,9 @@ func TestMistakenURLs(t *testing.T) {
 			{nil, []string{"verify", url, url}},
 		} {
 			out, errs, code := clitest.Run(t, tt.environ, tt.args...)
-			if code != clitest.ExitUsage && !strings.Contains(errs, "URL of kine") || strings.Contains(out+errs, "geh") || strings.Contains(out+errs, "eim") {
+			// kine accepts an @ in the password.
+			refused := code == clitest.ExitUsage || strings.Contains(errs, "URL of kine") || strings.Contains(errs, "PostgreSQL of kine: failed to connect")
+			if !refused || strings.Contains(out+errs, "geh") || strings.Contains(out+errs, "eim") {
 				t.Errorf("%q %q: exit code %d, %s%s", tt.environ, tt.args, code, out, errs)
 			}
 		}
