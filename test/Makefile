@@ -31,7 +31,7 @@ $(JOBS): export KEELSON_TIER = $@
 help: list
 list:
 	@echo "Suites (see README.md):" $(sort $(PLAIN) $(MODULES) apiserver crash differential etcdctl) | fold -s -w 100
-	@echo "Scheduled suites:" $(JOBS) storage
+	@echo "Scheduled suites:" $(JOBS) conformance storage
 	@echo "Other targets:"
 
 all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
@@ -219,6 +219,19 @@ node: $(call path,$(KEELSON_NODE_BIN))
 
 $(KEELSON_CACHE)/kubernetes-node-%/bin:
 	$(call conda,$(KEELSON_CACHE)/kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
+
+COREDNS_VERSION = 1.8.4
+KEELSON_COREDNS ?= $(KEELSON_CACHE)/coredns-$(COREDNS_VERSION)/bin/coredns
+
+# RUN selects setups, and FOCUS selects Kubernetes' tests.
+.PHONY: conformance
+conformance: export KEELSON_TEST_BACKEND ?= keelson
+conformance: $(call path,$(KEELSON_COREDNS))
+	$(call prebuild,e2e.test ginkgo agnhost nonewprivs sample-apiserver)
+	KEELSON_TIER=kubernetes COREDNS=$< $(GOTEST) -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)'
+
+$(KEELSON_CACHE)/coredns-%/bin/coredns:
+	$(call conda,$(KEELSON_CACHE)/coredns-$*,coredns=$*,KEELSON_COREDNS)
 
 .PHONY: noise
 noise: ## run a noisy control plane on a small disk for KEELSON_SOAK; needs root (half an hour)

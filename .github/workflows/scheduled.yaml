@@ -11,4 +11,5 @@ jobs:
     with:
       jobs: >-
         ["upstream", "kubernetes", "releases", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
-        "k0s", "node", "noise", "patroni", "argocd", "flux", "controlplanes", "browser", "gray", "failovers", "simulation"]
+        "k0s", "node", "noise", "patroni", "argocd", "flux", "controlplanes", "browser", "gray", "failovers", "simulation",
+        "conformance"]

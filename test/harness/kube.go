@@ -23,7 +23,7 @@ var KubeReleases = []KubeRelease{
 	{KubeVersion, "test/tools/kubernetes-1.38", newerGo},
 	{"v1.37.3", "test/tools/kubernetes-1.37", ""},
 	{"v1.36.3", "test/tools/kubernetes-1.36", ""},
-	{"v1.34.3", "", ""},
+	E2ERelease,
 	{"v1.31.4", "", ""},
 }
 
@@ -63,14 +63,17 @@ func (r KubeRelease) Build(program string) (string, error) {
 	if r.module == "" {
 		return r.install(program)
 	}
-	ldflags := "-s -w" +
+	file := filepath.Join("kubernetes-"+r.Version, "bin", program) // the file's name becomes the program's field manager
+	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, r.ldflags(), r.env()}.build(file)
+}
+
+func (r KubeRelease) ldflags() string {
+	return "-s -w" +
 		" -X k8s.io/component-base/version.gitVersion=" + r.Version +
 		" -X k8s.io/component-base/version.gitMajor=1" +
 		" -X k8s.io/component-base/version.gitMinor=" + strconv.Itoa(r.Minor()) +
 		" -X k8s.io/component-base/version.gitTreeState=clean" +
 		" -X k8s.io/client-go/pkg/version.gitVersion=" + r.Version
-	file := filepath.Join("kubernetes-"+r.Version, "bin", program) // the file's name becomes the program's field manager
-	return tool{r.module, "k8s.io/kubernetes/cmd/" + program, r.Version, ldflags, r.env()}.build(file)
 }
 
 var installing sync.Mutex

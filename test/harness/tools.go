@@ -76,6 +76,9 @@ func BuildTool(name string) (string, error) {
 		}
 		return release.Build(name)
 	}
+	if _, ok := e2ePackages[name]; ok {
+		return buildE2E(name)
+	}
 	spec, ok := tools[name]
 	if !ok {
 		return "", fmt.Errorf("no tool is called %q", name)
@@ -151,7 +154,7 @@ func buildKeelson() (string, error) {
 }
 
 // goBuild builds under a temporary name and then renames the program, so that it is there
-// complete or not at all.
+// complete or not at all. A name that ends with .test gets the package's tests.
 func goBuild(dir, out string, env []string, args ...string) error {
 	f, err := os.CreateTemp(filepath.Dir(out), filepath.Base(out)+".*.tmp")
 	if err != nil {
@@ -162,7 +165,11 @@ func goBuild(dir, out string, env []string, args ...string) error {
 		return err
 	}
 	defer func() { _ = os.Remove(tmp) }()
-	cmd := exec.Command("go", append([]string{"build", "-o", tmp}, args...)...)
+	command := []string{"build", "-o", tmp}
+	if strings.HasSuffix(out, ".test") {
+		command = []string{"test", "-o", tmp, "-c", "-vet=off"}
+	}
+	cmd := exec.Command("go", append(command, args...)...)
 	cmd.Dir = dir
 	// A go.work file of the caller must not choose the dependencies. GOGC speeds up the compiler.
 	cmd.Env = append(append(os.Environ(), "GOWORK=off", "GOGC=300"), env...)

@@ -1,0 +1,87 @@
+package conformance
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/test/harness"
+)
+
+const failoverInterval = time.Minute
+
+// failover is the loss of a leader, after which another node became the leader.
+type failover struct {
+	at     time.Time
+	killed bool // by SIGKILL instead of SIGTERM
+}
+
+// failOverUntil kills and stops the leader in turn, and starts it again once another node leads.
+func failOverUntil(t *testing.T, done <-chan struct{}, nodes []*harness.Server) (failovers []failover) {
+	for kill := true; ; kill = !kill {
+		select {
+		case <-done:
+			return failovers
+		case <-time.After(failoverInterval):
+		}
+		old := awaitLeader(t, nodes)
+		f := failover{time.Now(), kill}
+		if kill {
+			old.Kill()
+		} else {
+			testaid.Must(t, old.Stop())
+		}
+		awaitLeader(t, nodes)
+		t.Logf("%s: failover in %v (kill -9: %t)", f.at.Format(time.TimeOnly+".000"), time.Since(f.at).Round(time.Millisecond), kill)
+		failovers = append(failovers, f)
+		old.Restart()
+	}
+}
+
+func awaitLeader(t *testing.T, nodes []*harness.Server) *harness.Server {
+	var leader int
+	harness.Eventually(t, "a node leads", func() bool {
+		leader = slices.IndexFunc(nodes, leads)
+		return leader >= 0
+	})
+	return nodes[leader]
+}
+
+func leads(node *harness.Server) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	code, body, err := node.Do(ctx, http.MethodPost, "/v3/maintenance/status", "{}")
+	if err != nil || code != http.StatusOK {
+		return false
+	}
+	var status struct {
+		Leader string
+		Header struct {
+			Member string `json:"member_id"`
+		}
+	}
+	return json.Unmarshal([]byte(body), &status) == nil && status.Leader != "" && status.Leader == status.Header.Member
+}
+
+// checkFailovers requires that both kinds of failover happened during tests. A run with -focus can be too short for that.
+func checkFailovers(t *testing.T, failovers []failover, report []spec) {
+	var kills, stops int
+	for _, f := range failovers {
+		spans := func(s spec) bool { return s.passed() && s.StartTime.Before(f.at) && s.EndTime.After(f.at) }
+		switch {
+		case !slices.ContainsFunc(report, spans):
+		case f.killed:
+			kills++
+		default:
+			stops++
+		}
+	}
+	t.Logf("the leader was killed %d times and stopped %d times during tests that passed", kills, stops)
+	if *focus == "" && min(kills, stops) < 3 {
+		t.Error("want at least 3 of each")
+	}
+}
