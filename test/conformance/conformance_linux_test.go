@@ -79,7 +79,7 @@ func newSuite(t *testing.T) *suite {
 	for _, name := range []string{"e2e.test", "ginkgo", "agnhost", "nonewprivs", "sample-apiserver"} {
 		programs[name] = harness.Tool(t, name)
 	}
-	for _, name := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy", "kubeadm", "kubectl"} {
+	for name := range strings.FieldsSeq("kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kubeadm kubectl") {
 		programs[name], err = harness.E2ERelease.Build(name)
 		testaid.Must(t, err)
 	}

@@ -69,19 +69,37 @@ func leads(node *harness.Server) bool {
 
 // checkFailovers requires that both kinds of failover happened during tests. A run with -focus can be too short for that.
 func checkFailovers(t *testing.T, failovers []failover, report []spec) {
-	var kills, stops int
-	for _, f := range failovers {
-		spans := func(s spec) bool { return s.passed() && s.StartTime.Before(f.at) && s.EndTime.After(f.at) }
-		switch {
-		case !slices.ContainsFunc(report, spans):
-		case f.killed:
-			kills++
-		default:
-			stops++
-		}
-	}
+	kills, stops := countDuringTests(failovers, report)
 	t.Logf("the leader was killed %d times and stopped %d times during tests that passed", kills, stops)
 	if *focus == "" && min(kills, stops) < 3 {
 		t.Error("want at least 3 of each")
+	}
+}
+
+func countDuringTests(failovers []failover, report []spec) (kills, stops int) {
+	for _, f := range failovers {
+		spans := func(s spec) bool { return s.passed() && s.StartTime.Before(f.at) && s.EndTime.After(f.at) }
+		if !slices.ContainsFunc(report, spans) {
+			continue
+		}
+		if f.killed {
+			kills++
+		} else {
+			stops++
+		}
+	}
+	return kills, stops
+}
+
+func TestCountDuringTests(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	report := []spec{
+		{LeafNodeType: "SynchronizedBeforeSuite", State: "passed", StartTime: at(0), EndTime: at(10)},
+		{LeafNodeType: "It", State: "passed", StartTime: at(10), EndTime: at(20)},
+		{LeafNodeType: "It", State: "failed", StartTime: at(20), EndTime: at(30)},
+	}
+	failovers := []failover{{at(5), true}, {at(11), true}, {at(12), false}, {at(13), true}, {at(25), false}, {at(35), true}}
+	if kills, stops := countDuringTests(failovers, report); kills != 2 || stops != 1 {
+		t.Errorf("counted %d kills and %d stops, want 2 and 1", kills, stops)
 	}
 }

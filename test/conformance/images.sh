@@ -29,6 +29,9 @@ for applet in $(busybox --list); do
 	[ -e "bin/$applet" ] || ln -s busybox "bin/$applet"
 done
 ln -s /bin/{curl,env} usr/bin
+# Four tests pass variables with names such as data-1 through sh, and Debian's busybox drops those. Another test
+# expects a message of busybox from /bin/sh.
+ln -s /bin/bash usr/local/bin/sh
 
 tar -cf ../layer.tar .
 cd ..
