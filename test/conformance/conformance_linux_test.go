@@ -29,25 +29,49 @@ func TestConformance(t *testing.T) {
 	tier.Scheduled(t, "kubernetes")
 	s := newSuite(t)
 	for _, backend := range harness.Backends(t) {
-		t.Run(string(backend), func(t *testing.T) {
-			t.Run("one_node", func(t *testing.T) {
-				t.Parallel()
-				s.start(t, harness.StartServer(t, backend)).wait(t)
+		s.inSetup(t, string(backend)+"/one_node", func(t *testing.T, p part) {
+			s.start(t, p, harness.StartServer(t, backend)).wait(t)
+		})
+		s.inSetup(t, string(backend)+"/failovers", func(t *testing.T, p part) {
+			nodes := harness.StartCluster(t, backend)
+			r := s.start(t, p, nodes...)
+			failovers := failOverUntil(t, r.Done(), nodes)
+			checkFailovers(t, failovers, r.wait(t))
+		})
+		if backend == harness.Keelson {
+			s.inSetup(t, "keelson/postgres", func(t *testing.T, p part) {
+				s.start(t, p, harness.StartServer(t, backend, "--datastore", harness.StartPostgres(t).URL("keelson"))).wait(t)
 			})
-			t.Run("failovers", func(t *testing.T) {
-				t.Parallel()
-				nodes := harness.StartCluster(t, backend)
-				r := s.start(t, nodes...)
-				failovers := failOverUntil(t, r.Done(), nodes)
-				checkFailovers(t, failovers, r.wait(t))
-			})
-			if backend == harness.Etcd {
-				return
-			}
-			t.Run("postgres", func(t *testing.T) {
-				t.Parallel()
-				s.start(t, harness.StartServer(t, backend, "--datastore", harness.StartPostgres(t).URL("keelson"))).wait(t)
-			})
+		}
+	}
+}
+
+// part is a group of tests that gets its own cluster.
+type part struct {
+	name      string
+	labels    string // selects the tests for Ginkgo
+	processes int
+	wanted    []string
+}
+
+// inSetup runs a test for both parts at once. The tests marked Serial each need a whole cluster, and wait for 17 minutes in all.
+func (s *suite) inSetup(t *testing.T, setup string, test func(*testing.T, part)) {
+	serial := part{name: "serial", labels: "Conformance && Serial", processes: 1}
+	parallel := part{name: "parallel", labels: "Conformance && !Serial", processes: 12}
+	for _, name := range s.wanted {
+		if strings.Contains(name, "[Serial]") {
+			serial.wanted = append(serial.wanted, name)
+		} else {
+			parallel.wanted = append(parallel.wanted, name)
+		}
+	}
+	for _, p := range []part{serial, parallel} {
+		if len(p.wanted) == 0 { // only with -focus
+			continue
+		}
+		t.Run(setup+"/"+p.name, func(t *testing.T) {
+			t.Parallel()
+			test(t, p)
 		})
 	}
 }
@@ -148,7 +172,7 @@ type run struct {
 	dir    string
 }
 
-func (s *suite) start(t *testing.T, servers ...*harness.Server) *run {
+func (s *suite) start(t *testing.T, p part, servers ...*harness.Server) *run {
 	setup := strings.ReplaceAll(strings.TrimPrefix(t.Name(), "TestConformance/"), "/", "-")
 	dir := filepath.Join(s.root, "bin/test/conformance", setup)
 	testaid.Must(t, os.RemoveAll(dir))
@@ -167,16 +191,15 @@ func (s *suite) start(t *testing.T, servers ...*harness.Server) *run {
 		"PATH=" + s.programs + ":" + os.Getenv("PATH"), "HOME=" + dir, fmt.Sprintf("GROUP=keelson-test-%d-%s", os.Getpid(), setup),
 		"unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child",
 		filepath.Join(s.root, "test/conformance/cluster.sh"), strings.Join(endpoints, ","), s.images,
-		// The tests mostly wait. Ginkgo runs those marked Serial last, one at a time.
-		"ginkgo", "--procs=16", "--timeout=70m", "--no-color", "--silence-skips", "--json-report=report.json", "--output-dir=" + dir,
-		"--label-filter=Conformance", "--focus=" + *focus,
+		"ginkgo", "--timeout=70m", "--no-color", "--silence-skips", "--json-report=report.json", "--output-dir=" + dir,
+		fmt.Sprint("--procs=", p.processes), "--label-filter=" + p.labels, "--focus=" + *focus,
 	}
 	for _, name := range s.excluded {
 		args = append(args, "--skip="+regexp.QuoteMeta(name))
 	}
 	args = append(args, filepath.Join(s.programs, "e2e.test"))
 	// A proxy's variables would redirect the clients, so the environment starts empty.
-	return &run{harness.StartProcess(t, dir, "e2e", "env", append([]string{"-i"}, args...)...), s.wanted, dir}
+	return &run{harness.StartProcess(t, dir, "e2e", "env", append([]string{"-i"}, args...)...), p.wanted, dir}
 }
 
 // wait fails the test unless all wanted tests pass, and returns Ginkgo's report.

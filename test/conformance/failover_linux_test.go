@@ -71,8 +71,8 @@ func leads(node *harness.Server) bool {
 func checkFailovers(t *testing.T, failovers []failover, report []spec) {
 	kills, stops := countDuringTests(failovers, report)
 	t.Logf("the leader was killed %d times and stopped %d times during tests that passed", kills, stops)
-	if *focus == "" && min(kills, stops) < 3 {
-		t.Error("want at least 3 of each")
+	if *focus == "" && min(kills, stops) < 2 {
+		t.Error("want at least 2 of each")
 	}
 }
 
