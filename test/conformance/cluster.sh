@@ -11,8 +11,10 @@ shift 2
 pki=$PWD/pki
 export KUBECONFIG=$PWD/super-admin.conf
 
+declare -A servers # their names, by process ID
 start() {
 	"$@" >"$1.log" 2>&1 &
+	servers[$!]=$1
 }
 
 # await repeats a command until it succeeds, for at most five minutes.
@@ -60,11 +62,12 @@ start kube-apiserver --etcd-servers="$endpoints" --etcd-compaction-interval=1m -
 await kubectl get --raw=/readyz
 kubectl create clusterrolebinding kubelet-client --clusterrole=system:kubelet-api-admin --user=kube-apiserver-kubelet-client
 
-# Both exit if they cannot renew their leases for ten seconds.
-start kube-controller-manager --kubeconfig=controller-manager.conf --secure-port=0 --use-service-account-credentials \
+# Both exit if they cannot renew their leases. The default of ten seconds is too short for six clusters on a busy machine.
+leases=(--leader-elect-lease-duration=90s --leader-elect-renew-deadline=60s)
+start kube-controller-manager --kubeconfig=controller-manager.conf --secure-port=0 "${leases[@]}" --use-service-account-credentials \
 	--root-ca-file="$pki/ca.crt" --service-account-private-key-file="$pki/sa.key" --flex-volume-plugin-dir=/run/volume-plugins \
 	--cluster-signing-cert-file="$pki/ca.crt" --cluster-signing-key-file="$pki/ca.key"
-start kube-scheduler --kubeconfig=scheduler.conf --secure-port=0
+start kube-scheduler --kubeconfig=scheduler.conf --secure-port=0 "${leases[@]}"
 
 cat >Corefile <<END
 cluster.local in-addr.arpa {
@@ -84,11 +87,12 @@ for number in 1 2; do
 	ip link add $name up master br0 type veth peer name eth0 netns $name
 	ip route add 10.244.$number.0/24 via 10.0.0.1$number
 	(cd $name && exec nsenter --net=/run/netns/$name "${0%/*}/node.sh" $number "$images") >$name.log 2>&1 &
+	servers[$!]=$name
 done
 await kubectl wait --for=condition=Ready node/node1 node/node2
 await kubectl get serviceaccount default
 
-"$@" &
+nice "$@" &
 wait -n -p first || status=$?
-[ "$first" = $! ] || { echo "a server exited; these still run:" "$(jobs -r)" >&2; exit 1; }
+[ "$first" = $! ] || { echo "${servers[$first]} exited; see its log in $PWD" >&2; exit 1; }
 exit "${status:-0}"

@@ -190,6 +190,7 @@ func (s *suite) start(t *testing.T, p part, servers ...*harness.Server) *run {
 	args := []string{
 		"PATH=" + s.programs + ":" + os.Getenv("PATH"), "HOME=" + dir, fmt.Sprintf("GROUP=keelson-test-%d-%s", os.Getpid(), setup),
 		"unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child",
+		"setsid", // with the scheduler's autogroups, all control planes would otherwise share the CPU weight of one node
 		filepath.Join(s.root, "test/conformance/cluster.sh"), strings.Join(endpoints, ","), s.images,
 		"ginkgo", "--timeout=70m", "--no-color", "--silence-skips", "--json-report=report.json", "--output-dir=" + dir,
 		fmt.Sprint("--procs=", p.processes), "--label-filter=" + p.labels, "--focus=" + *focus,
