@@ -228,7 +228,7 @@ KEELSON_COREDNS ?= $(KEELSON_CACHE)/coredns-$(COREDNS_VERSION)/bin/coredns
 conformance: export KEELSON_TEST_BACKEND ?= keelson
 conformance: $(call path,$(KEELSON_COREDNS))
 	$(call prebuild,e2e.test ginkgo agnhost nonewprivs sample-apiserver)
-	KEELSON_TIER=kubernetes COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)'
+	KEELSON_TIER=conformance COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)'
 
 $(KEELSON_CACHE)/coredns-%/bin/coredns:
 	$(call conda,$(KEELSON_CACHE)/coredns-$*,coredns=$*,KEELSON_COREDNS)

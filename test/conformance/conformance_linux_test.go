@@ -26,7 +26,7 @@ var focus = flag.String("focus", "", "run only the conformance tests that match 
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestConformance(t *testing.T) {
-	tier.Scheduled(t, "kubernetes")
+	tier.Scheduled(t, "conformance")
 	s := newSuite(t)
 	for _, backend := range harness.Backends(t) {
 		s.inSetup(t, string(backend)+"/one_node", func(t *testing.T, p part) {

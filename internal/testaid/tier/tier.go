@@ -21,7 +21,7 @@ const variable = "KEELSON_TIER"
 
 // jobs need a virtual machine, further servers or hours.
 var jobs = []string{
-	"argocd", "browser", "controlplanes", "failovers", "flux", "galera", "gray", "helm", "image", "k0s", "kine", "kubernetes",
+	"argocd", "browser", "conformance", "controlplanes", "failovers", "flux", "galera", "gray", "helm", "image", "k0s", "kine", "kubernetes",
 	"managed", "minio", "node", "noise", "packages", "patroni", "servers", "simulation", "soak", "upstream",
 }
 
