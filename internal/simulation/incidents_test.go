@@ -473,8 +473,8 @@ func (a *actor) replace() {
 		return // the loss of all members is lostMachines, which needs a remote backup
 	}
 	a.destroyed++
+	old.role = dead // before time passes, or an overlapping replacement would count on it
 	a.powerOff(old)
-	old.role = dead
 	if a.destroyed > a.tolerates {
 		old.role = outlived
 	}

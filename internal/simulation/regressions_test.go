@@ -49,7 +49,8 @@ var regressions = map[string]string{
 	"short-lived server": "6165 bucket-away:613012 lost-machines:995723 lost-machines:162464 rollback:626002 lost-machines:183617",
 	"old majority finds a later snapshot": "8452 restore:3943 longer-retention:288869 reboot:417173 longer-retention:284496 restart:527886 " +
 		"+move-leader:113480 longer-retention:918042 kill:881507 lost-machines:107719 +new-address:173852 old-nodes-return:477827",
-	"lost snapshot file": "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
+	"replacing both nodes at once": "8807 replace:726370 restart:946912 replace:479585 +replace:588667 +partition:865151",
+	"lost snapshot file":           "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 }
 
 func TestRegressions(t *testing.T) {
