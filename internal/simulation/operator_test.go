@@ -200,8 +200,9 @@ func (w *world) settle() {
 			w.fail(ruleAdvice, "%s remain:\n%s", shown, describe(findings))
 		}
 		w.checkGone()
+		excused := slices.ContainsFunc(findings, w.needsOperatorAnyway)
 		if time.Since(acted) > patience && w.remedy(findings, time.Since(began)) {
-			if !w.needsOperator && !slices.ContainsFunc(findings, func(f finding) bool { return f.Code == string(health.CodeNoVote) }) {
+			if !w.needsOperator && !excused {
 				w.fail(ruleHeals, "the operator had to act on:\n%s", describe(findings))
 			}
 			acted = time.Now().Add(-patience / 2)
@@ -210,6 +211,12 @@ func (w *world) settle() {
 			w.sleep(patience)
 		}
 	}
+}
+
+// needsOperatorAnyway reports whether a finding does not come from the round's fault. An old machine that an earlier
+// round has left on may be found only now.
+func (w *world) needsOperatorAnyway(f finding) bool {
+	return f.Code == string(health.CodeNoVote) || f.Code == string(health.CodeRival) && w.hasUninvited()
 }
 
 // survey asks each wanted machine.

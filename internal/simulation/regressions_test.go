@@ -50,7 +50,9 @@ var regressions = map[string]string{
 	"old majority finds a later snapshot": "8452 restore:3943 longer-retention:288869 reboot:417173 longer-retention:284496 restart:527886 " +
 		"+move-leader:113480 longer-retention:918042 kill:881507 lost-machines:107719 +new-address:173852 old-nodes-return:477827",
 	"replacing both nodes at once": "8807 replace:726370 restart:946912 replace:479585 +replace:588667 +partition:865151",
-	"lost snapshot file":           "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
+	"rival found a round later": "8824 restart:666531 +replace:803891 new-witness:296776 restart:916638 lost-machines:721251 " +
+		"retired-boots:376103 restart:488072",
+	"lost snapshot file": "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 }
 
 func TestRegressions(t *testing.T) {
