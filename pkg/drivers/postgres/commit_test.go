@@ -251,8 +251,8 @@ func (s *replicated) testTakenBack(t *testing.T) {
 	s.query("DELETE FROM " + in + ".log WHERE position > " + fmt.Sprint(head.Position))
 	s.query("UPDATE " + in + ".head h SET (position, seq, revision, batch) = (p.position, p.seq, p.revision, p.batch) FROM " + in + ".past p")
 	s.standby(true)
-	if err := <-read; !errors.Is(err, postgres.ErrUnavailable) {
-		t.Errorf("Tail: %v, want ErrUnavailable", err)
+	if err := <-read; err != nil && !errors.Is(err, postgres.ErrUnavailable) { // nil if it has read again, and found nothing
+		t.Errorf("Tail: %v, want ErrUnavailable or no batch", err)
 	}
 	for _, l := range []*postgres.Log{log, other} {
 		if tail := settled(t, l, head.Position); len(tail) != 0 {

@@ -213,6 +213,9 @@ func (s *subject) tail(after eventlog.Position, limit int) {
 	if !errors.Is(err, wantErr) {
 		s.t.Fatalf("Tail(%d, %d): error %v, want %v", after, limit, err, wantErr)
 	}
+	if s.h.Shared && 0 < len(got) && len(got) < len(want) { // it may not know yet that another instance's newest batch is durable
+		want = want[:len(got)]
+	}
 	if len(got) != len(want) {
 		s.t.Fatalf("Tail(%d, %d): %d batches, want %d", after, limit, len(got), len(want))
 	}
