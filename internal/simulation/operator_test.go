@@ -268,6 +268,12 @@ func (w *world) remedy(findings []finding, waited time.Duration) bool {
 			return true
 		}
 	}
+	// A vote comes back only to a free place, so registering a Node again and again would not help.
+	lacksVote := func(f finding) bool { return f.Code == string(health.CodeNoVote) }
+	freesPlace := func(f finding) bool { return f.Code == string(health.CodeDown) && w.follow(f) }
+	if slices.ContainsFunc(findings, lacksVote) && slices.ContainsFunc(findings, freesPlace) {
+		return true
+	}
 	return slices.ContainsFunc(findings, w.follow)
 }
 
