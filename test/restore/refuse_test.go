@@ -328,10 +328,11 @@ func TestInterrupted(t *testing.T) {
 	if outcomes["1 0"] == 0 || outcomes["0 10000"] == 0 {
 		t.Errorf("one of both never came out: %v", outcomes)
 	}
+	ofStoppedServer := []string{"keelson.db", "keelson.db.lock", "keelson.db.copy-term", "member", "snapshot-id"}
 	files, err := os.ReadDir(dataDir(srv))
 	files = slices.DeleteFunc(files, func(f fs.DirEntry) bool {
 		isCompleteCopy := strings.HasPrefix(f.Name(), "before-restore-") && !strings.Contains(f.Name(), ".part-")
-		return isCompleteCopy || slices.Contains([]string{"keelson.db", "keelson.db.lock", "member", "snapshot-id"}, f.Name())
+		return isCompleteCopy || slices.Contains(ofStoppedServer, f.Name())
 	})
 	if err != nil || len(files) > 0 {
 		t.Errorf("left in the data directory: %v, %v", files, err)
