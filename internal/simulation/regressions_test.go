@@ -52,6 +52,8 @@ var regressions = map[string]string{
 	"replacing both nodes at once": "8807 replace:726370 restart:946912 replace:479585 +replace:588667 +partition:865151",
 	"rival found a round later": "8824 restart:666531 +replace:803891 new-witness:296776 restart:916638 lost-machines:721251 " +
 		"retired-boots:376103 restart:488072",
+	"snapshot of a drill": "8933 kill:669267 +reboot:368135 reset:983619 drill:960251 longer-retention:880616 +new-address:702708 " +
+		"changed-path:882190 restore:853971 lost-machines:542630 +lost-machines:24136",
 	"lost snapshot file": "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 }
 

@@ -209,6 +209,11 @@ func (w *world) checkBackups(via *machine) {
 		now = w.awaitShipping(via, 2*time.Minute)
 	case w.site.snapshots == inBucket:
 		now, _ = w.listBackups(via, w.site.snapshotLocation(via))
+		var own int64 // the list also has the snapshots of a drill, at a raised revision
+		for _, s := range w.ownSnapshots(via) {
+			own = max(own, s.Revision)
+		}
+		now.newest = min(now.newest, own)
 	}
 	const retention = 7 * 24 * time.Hour
 	if before := w.backups.oldest; time.Since(before) < retention && now.oldest.After(before) {
