@@ -278,8 +278,9 @@ func (w *world) remedy(findings []finding, waited time.Duration) bool {
 }
 
 var (
-	advisedRemoval = regexp.MustCompile(`keelson member remove (\S+)`)
-	advisedRestore = regexp.MustCompile(`run: keelson restore (.*?) \(`)
+	advisedRemoval      = regexp.MustCompile(`keelson member remove (\S+)`)
+	stateBeforeRollback = regexp.MustCompile(`The state before the rollback.*\n\s*keelson restore (\S+(?: --timeline=\d+)?)`)
+	advisedRestore      = regexp.MustCompile(`run: keelson restore (.*?) \(`)
 )
 
 // follow does what a finding says, unless that is to wait.
@@ -461,7 +462,8 @@ func (w *world) recover() bool {
 		if w.lineage.copied && strings.Contains(out, "name the backup with --from") && w.newestSnapshot(m) != "" {
 			out, ok = m.run(append(args, "--from="+w.newestSnapshot(m))...)
 		}
-		if strings.Contains(out, "run keelson restore, and then this command") || strings.Contains(out, "keelson restore SOURCE") {
+		advisesRestore := strings.Contains(out, "run keelson restore, and then this command") || strings.Contains(out, "keelson restore SOURCE")
+		if advisesRestore || stateBeforeRollback.MatchString(out) {
 			m.restore()
 			_, ok = m.run(args...)
 		}

@@ -73,6 +73,10 @@ func (m *machine) restore(args ...string) bool {
 		}
 		out, ok = m.run(command...)
 	}
+	if choice := stateBeforeRollback.FindStringSubmatch(out); !ok && choice != nil {
+		m.w.rewound = true // either choice gives up the writes of the other
+		out, ok = m.run(append(command, strings.Fields(choice[1])...)...)
+	}
 	if ok || len(args) > 0 || !m.w.lineage.copied || !strings.Contains(out, "keelson restore SOURCE") {
 		return ok
 	}
