@@ -67,7 +67,7 @@ func newMachines(t *testing.T, count int) (all []*machine) {
 				t.Error("the log has the token")
 			}
 			if m.log != nil && t.Failed() {
-				t.Logf("%s:\n%s", m.ip, m.said())
+				t.Logf("%s ended with %v:\n%s", m.ip, m.err, m.said())
 			}
 			testaid.Must(t, os.RemoveAll(dir))
 		})

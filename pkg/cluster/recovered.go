@@ -78,11 +78,14 @@ func (r *rivals) spares(call context.Context) bool {
 	at := raftpeer.CallerAddresses(call)
 	found := n.survey(call, at, introduction(own)).members
 	i := slices.IndexFunc(found, func(p profile) bool { return p.ID == from })
+	// The record is read again, because another old node may have shown meanwhile that its cluster serves.
+	recovery := memberfile.LoadRecovery(n.dir)
+	recorded := recovery == nil || slices.Contains(recovery.Spared, from)
 	if i < 0 {
-		return len(at) > 0
+		return recorded || len(at) > 0
 	}
 	caller := found[i]
-	if !slices.Contains(own.Recovery.Spared, from) {
+	if !recorded {
 		if !caller.serves() || !own.disowns(caller) {
 			return false
 		}

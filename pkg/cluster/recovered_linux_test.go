@@ -1,12 +1,15 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
@@ -59,6 +62,11 @@ func (m *machine) look(at *machine) clusterspec.View {
 	return view
 }
 
+func (m *machine) sparesOldNodes() {
+	m.t.Helper()
+	testaid.Eventually(m.t, "the old nodes are known", func() bool { return len(memberfile.LoadRecovery(m.cfg.DataDir).Spared) > 0 })
+}
+
 // The majority serves when it meets the recovered node. It continues, and that node returns to it.
 func TestMistakenRecovery(t *testing.T) {
 	tier.Gate(t)
@@ -73,7 +81,7 @@ func TestMistakenRecovery(t *testing.T) {
 	const writes = `has \d+ writes? since then that .* has \d+ writes? after that revision`
 	a.shows("has found another cluster", writes, "--rejoin")
 	b.shows("has found another cluster", writes)
-	testaid.Eventually(t, "the old nodes are known", func() bool { return len(memberfile.LoadRecovery(a.cfg.DataDir).Spared) > 0 })
+	a.sparesOldNodes()
 	b.halt()
 	c.start()
 	b.start().serves().put("after a reboot")
@@ -89,6 +97,54 @@ func TestMistakenRecovery(t *testing.T) {
 		})
 	}
 	oneCluster("newer", a.wipe().start(), b, c)
+}
+
+// slowNetwork calls wait before each connection.
+type slowNetwork struct {
+	system.OS
+	wait func(address string)
+}
+
+func (s *slowNetwork) Dial(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error) {
+	s.wait(address)
+	return s.OS.Dial(ctx, d, network, address)
+}
+
+// The recovered node asks both old nodes whether they serve. By the time that c answers, b has said yes, and has gone down.
+func TestLateAnswerOfOldMajority(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	a, b, c := newStoppedTrio(t)
+	a.recover().halt()
+	b.start()
+	c.start().serves()
+	b.serves()
+
+	var questions atomic.Int32
+	asked, ask := context.WithCancel(t.Context())
+	answered, answer := context.WithCancel(t.Context())
+	a.cfg.Host = system.On(&slowNetwork{system.Host{}.OS(), func(address string) {
+		switch address {
+		case net.JoinHostPort(b.ip, peerPort):
+			<-asked.Done()
+		case net.JoinHostPort(c.ip, peerPort):
+			questions.Add(1)
+			ask()
+			<-answered.Done()
+		}
+	}})
+	a.join(a).start().serves() // so it asks only those that call it
+	a.sparesOldNodes()
+	b.halt()
+	testaid.Eventually(t, "c has no leader", func() bool {
+		said := c.said()
+		return strings.LastIndex(said, "there is no leader") > strings.LastIndex(said, "node is the leader")
+	})
+	held := questions.Load()
+	answer()
+	testaid.Eventually(t, "c calls again", func() bool { return questions.Load() > held+2 || closed(c.ended) })
+	b.start()
+	oneCluster("k", a.join(b, c).wipe().start(), b, c)
 }
 
 // The old nodes boot after a recovery, and stop. They had the newer writes, so the operator recovers from one of them.
