@@ -81,8 +81,8 @@ func testManaged(t *testing.T, socketDir func(*harness.Postgres) string) {
 	}
 }
 
-// TestSlowCommitsKeepLeadership: three servers write to a PostgreSQL whose syncs take 2 s. The controller manager gives each
-// renewal of its lease 5 s, which is enough for the sync in flight and its own, but not for a turn of each server.
+// TestSlowCommitsKeepLeadership: three servers write to a PostgreSQL whose syncs take 1.5 s. The controller manager gives each
+// renewal of its lease 5 s. That is enough for the sync in flight, one of the WAL writer and its own, but not for a turn of each server.
 func TestSlowCommitsKeepLeadership(t *testing.T) {
 	tier.Scheduled(t, "managed")
 	db := harness.StartSlowPostgres(t)
@@ -104,7 +104,7 @@ func TestSlowCommitsKeepLeadership(t *testing.T) {
 			writers.Go(func() { writeOccasionally(ctx, t, server) })
 		}
 	}
-	testaid.Must(t, db.DelaySyncs(2*time.Second))
+	testaid.Must(t, db.DelaySyncs(1500*time.Millisecond))
 	c.awaitRenewals(t, manager, 10) // four times the duration of the lease
 	testaid.Must(t, db.DelaySyncs(0))
 }
