@@ -81,14 +81,14 @@ func testManaged(t *testing.T, socketDir func(*harness.Postgres) string) {
 	}
 }
 
-// TestSlowCommitsKeepLeadership: three servers write to a PostgreSQL whose syncs take 1.5 s. The controller manager gives each
+// TestSlowCommitsKeepLeadership: five servers write to a PostgreSQL whose syncs take 1.5 s. The controller manager gives each
 // renewal of its lease 5 s. That is enough for the sync in flight, one of the WAL writer and its own, but not for a turn of each server.
 func TestSlowCommitsKeepLeadership(t *testing.T) {
 	tier.Scheduled(t, "managed")
 	db := harness.StartSlowPostgres(t)
 	url := harness.PostgresURL(harness.StartProxy(t, db.Dir).Dir, "keelson")
 	var servers []*harness.Server
-	for _, name := range []string{"a", "b", "c"} {
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		servers = append(servers, harness.StartServer(t, harness.Keelson, "--name", name, "--datastore", url))
 	}
 	c := startOn(t, servers[0])
