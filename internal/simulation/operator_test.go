@@ -254,7 +254,9 @@ func describe(findings []finding) string {
 
 // remedy takes one step, and reports whether there was one to take.
 func (w *world) remedy(findings []finding, waited time.Duration) bool {
-	if w.site.nodes > 1 && w.serving() == nil && waited > recoveryPatience && w.destroyed > 0 {
+	// A single node can wait for a majority too: that of an old machine which it finds.
+	lacksMajority := func(f finding) bool { return w.site.nodes > 1 || f.says("When the majority is lost for good") }
+	if slices.ContainsFunc(findings, lacksMajority) && w.serving() == nil && waited > recoveryPatience && w.destroyed > 0 {
 		return w.recover()
 	}
 	for _, m := range w.with(wanted) {
