@@ -466,11 +466,16 @@ func (a *actor) shrink() {
 	a.resize()
 }
 
+// isLastMember reports whether no other machine has the data. The loss of all members is lostMachines, which needs a remote backup.
+func (a *actor) isLastMember(old *machine) bool {
+	return !slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m != old && m.enabled && m.joinArgs == nil })
+}
+
 // replace is a machine that dies with its disk intact. Its Node may be deleted before the operator names it in some way.
 func (a *actor) replace() {
 	old := a.take()
-	if !slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m != old && m.enabled && m.joinArgs == nil }) {
-		return // the loss of all members is lostMachines, which needs a remote backup
+	if a.isLastMember(old) {
+		return
 	}
 	a.destroyed++
 	old.role = dead // before time passes, or an overlapping replacement would count on it
@@ -495,6 +500,9 @@ func (a *actor) replace() {
 func (a *actor) rollingReplacement() {
 	all := shuffled(a.random, a.with(wanted))
 	for _, old := range all[:oneOf(a.random, 1, min(len(all), 3))] {
+		if a.isLastMember(old) {
+			return
+		}
 		m := a.provision()
 		joined := m.joinAny() && a.clients.register(m, m.name, true)
 		a.sleep(10 * time.Second)
