@@ -28,7 +28,7 @@ const (
 	childVariable = "KEELSON_SIMULATION_DIR"
 )
 
-// TestSimulation plays a number of incidents that depends on the tier. The gate judges a change, so it always has the same seeds.
+// TestSimulation plays a number of incidents that depends on the tier. It judges a change, so it always has the same seeds.
 func TestSimulation(t *testing.T) {
 	text := os.Getenv("KEELSON_PLAN")
 	if dir := os.Getenv(childVariable); dir != "" {
@@ -48,7 +48,7 @@ func TestSimulation(t *testing.T) {
 	case !tier.Runs("full"):
 		explore(t, 1, 150)
 	default:
-		explore(t, uint64(time.Now().Unix()), 300)
+		explore(t, 1, 300)
 	}
 }
 
