@@ -15,7 +15,7 @@ import (
 // TestCrashWhileErasing recreates each state of the swap from the WALs before and after it. The node must
 // start with all its writes, and the repeated erasure must leave no old entry.
 func TestCrashWhileErasing(t *testing.T) {
-	t.Parallel()
+	runsPrograms(t)
 	const secret = "a key to erase"
 	for name, crash := range map[string]string{
 		"creating the new WAL": "mv wal wal.next.tmp; mv before wal",
@@ -26,7 +26,6 @@ func TestCrashWhileErasing(t *testing.T) {
 		"removing the old WAL": "mv before wal.old; rm wal.old/*.wal",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			for _, walDir := range []string{"", t.TempDir()} {
 				opt := oneNode(t.TempDir(), walDir)
 				parent := cmp.Or(walDir, filepath.Join(opt.Dir, "raft"))

@@ -64,6 +64,12 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
+// runsPrograms keeps a test from running in parallel. Between fork and exec, a child holds the locks of all open
+// WALs, so another test could not reopen its own.
+func runsPrograms(t *testing.T) {
+	t.Setenv("LC_ALL", "C") // makes t.Parallel panic
+}
+
 // TestWALDir: the log is where it is said to be, is found there, and can be moved.
 func TestWALDir(t *testing.T) {
 	t.Parallel()
@@ -119,7 +125,7 @@ func TestWALDir(t *testing.T) {
 // TestOnlyLinkMoved: moving raft/wal to a second disk moves only the link. The node says so, and
 // the command that it prints moves the log.
 func TestOnlyLinkMoved(t *testing.T) {
-	t.Parallel()
+	runsPrograms(t)
 	dir, first, second := t.TempDir(), t.TempDir(), t.TempDir()
 	head := appendOne(t, oneNode(dir, first), eventlog.Head{})
 	must(t, os.Rename(filepath.Join(dir, "raft", "wal"), filepath.Join(second, "wal")))
@@ -237,7 +243,7 @@ func TestWALDirOfNewNode(t *testing.T) {
 
 // TestCopyOfDataDir: a copy does not take the original's log unasked, and the advice works.
 func TestCopyOfDataDir(t *testing.T) {
-	t.Parallel()
+	runsPrograms(t)
 	dir, fast := t.TempDir(), t.TempDir()
 	head := appendOne(t, oneNode(dir, fast), eventlog.Head{})
 	copied, copiedLog := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "log")
