@@ -443,7 +443,9 @@ func (a *actor) grow() {
 	}
 	if before == 1 {
 		a.found(shuffled(a.random, a.with(wanted)))
-	} else if !slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m.joinArgs != nil }) {
+	} else if slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m.joinArgs != nil }) {
+		a.awaitsResize = true
+	} else {
 		a.resize()
 	}
 }

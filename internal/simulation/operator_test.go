@@ -163,6 +163,7 @@ func (m *machine) restart() {
 
 // resize gives all nodes the site's size.
 func (w *world) resize() {
+	w.awaitsResize = false
 	for _, m := range w.with(wanted) {
 		w.note("%s gets cluster-size: %d", m, w.site.nodes)
 		m.set("cluster-size", fmt.Sprint(w.site.nodes))
@@ -183,6 +184,11 @@ func (w *world) settle() {
 	shown := ""
 	for began, acted := time.Now(), time.Now(); ; w.sleep(5 * time.Second) {
 		r, findings := w.survey()
+		if len(findings) == 0 && w.awaitsResize {
+			w.resize()
+			acted = time.Now()
+			continue
+		}
 		if len(findings) == 0 {
 			w.note("All is well.")
 			for _, m := range w.with(wanted) {

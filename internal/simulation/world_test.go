@@ -48,6 +48,7 @@ type round struct {
 	rewound       bool   // the operator has put older data in place, so even writes that were backed up can be missing
 	split         bool   // a second cluster may have served, which really lacks writes, and reports that through the shared backups
 	needsOperator bool   // an incident may not heal by itself
+	awaitsResize  bool   // the site has grown, and its nodes get the new size once all have joined
 	overlapped    bool   // incidents have begun while others were in progress
 	told          string // how the operator has learned that writes may be lost
 	doubt         string // a fault, unless data was lost
