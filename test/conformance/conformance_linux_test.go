@@ -34,8 +34,8 @@ func TestConformance(t *testing.T) {
 		})
 		s.inSetup(t, string(backend)+"/failovers", func(t *testing.T, p part) {
 			nodes := harness.StartCluster(t, backend)
-			r := s.start(t, p, nodes...)
-			failovers := failOverUntil(t, r.Done(), nodes)
+			r := s.start(t, p, nodes[:2]...)
+			failovers := failOverUntil(t, r.Done(), nodes, nodes[2])
 			checkFailovers(t, failovers, r.wait(t))
 		})
 		if backend == harness.Keelson {

@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"testing"
@@ -21,7 +22,10 @@ type failover struct {
 }
 
 // failOverUntil kills and stops the leader in turn, and starts it again once another node leads.
-func failOverUntil(t *testing.T, done <-chan struct{}, nodes []*harness.Server) (failovers []failover) {
+//
+// Before a kill, it makes victim the leader, which must have no clients. A write fails if the process that it was sent to dies,
+// and Kubernetes' tests do not repeat it. Writes that the other nodes have forwarded must succeed.
+func failOverUntil(t *testing.T, done <-chan struct{}, nodes []*harness.Server, victim *harness.Server) (failovers []failover) {
 	for kill := true; ; kill = !kill {
 		select {
 		case <-done:
@@ -29,6 +33,10 @@ func failOverUntil(t *testing.T, done <-chan struct{}, nodes []*harness.Server) 
 		case <-time.After(failoverInterval):
 		}
 		old := awaitLeader(t, nodes)
+		if kill {
+			makeLeader(t, nodes, victim)
+			old = victim
+		}
 		f := failover{time.Now(), kill}
 		if kill {
 			old.Kill()
@@ -51,20 +59,38 @@ func awaitLeader(t *testing.T, nodes []*harness.Server) *harness.Server {
 	return nodes[leader]
 }
 
+func makeLeader(t *testing.T, nodes []*harness.Server, node *harness.Server) {
+	harness.Eventually(t, "the victim leads", func() bool {
+		if leads(node) {
+			return true
+		}
+		post(awaitLeader(t, nodes), "transfer-leadership", fmt.Sprintf(`{"targetID":%q}`, post(node, "status", "{}").Header.Member))
+		return false
+	})
+}
+
 func leads(node *harness.Server) bool {
+	status := post(node, "status", "{}")
+	return status.Leader != "" && status.Leader == status.Header.Member
+}
+
+// answer is a response of the Maintenance service.
+type answer struct {
+	Leader string
+	Header struct {
+		Member string `json:"member_id"`
+	}
+}
+
+// post calls a method of the Maintenance service. The answer is empty if that fails.
+func post(node *harness.Server, method, request string) (a answer) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	code, body, err := node.Do(ctx, http.MethodPost, "/v3/maintenance/status", "{}")
-	if err != nil || code != http.StatusOK {
-		return false
+	code, body, err := node.Do(ctx, http.MethodPost, "/v3/maintenance/"+method, request)
+	if err != nil || code != http.StatusOK || json.Unmarshal([]byte(body), &a) != nil {
+		return answer{}
 	}
-	var status struct {
-		Leader string
-		Header struct {
-			Member string `json:"member_id"`
-		}
-	}
-	return json.Unmarshal([]byte(body), &status) == nil && status.Leader != "" && status.Leader == status.Header.Member
+	return a
 }
 
 // checkFailovers requires that both kinds of failover happened during tests. A run with -focus can be too short for that.
