@@ -441,11 +441,12 @@ func (a *actor) grow() {
 			m.joinAny()
 		}
 	}
-	if before == 1 {
+	switch {
+	case before == 1:
 		a.found(shuffled(a.random, a.with(wanted)))
-	} else if slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m.joinArgs != nil }) {
+	case slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m.joinArgs != nil }):
 		a.awaitsResize = true
-	} else {
+	default:
 		a.resize()
 	}
 }
