@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/health"
 )
 
@@ -19,6 +20,15 @@ type lineageFacts struct {
 	copied    bool      // a drill, a clone, an old majority or another site has used the backup locations
 	relocated bool      // the machines have had other identities
 	detached  time.Time // from its past, by a reset or by etcd's runbook; earlier snapshots never expire
+}
+
+// hasRivalBackups reports whether keelson may ask whose backup to restore. Besides a copy, an old machine can cause that:
+// if it starts after its cluster has been restored, it records that the earlier data is in use, even without a majority.
+func (w *world) hasRivalBackups() bool {
+	hasRecorded := func(m *machine) bool {
+		return !m.returned.IsZero() && lineage.Load(m.dataDir()).Seq >= m.returned.UnixMilli()
+	}
+	return w.lineage.copied || slices.ContainsFunc(w.with(retired, dead, gone, outlived), hasRecorded)
 }
 
 // isTidy reports whether only the wanted machines run, and each has the site's backup settings in its own file.
@@ -71,7 +81,7 @@ func (a *actor) deadDisks() {
 	}
 	_, findings := a.survey()
 	blocked := slices.ContainsFunc(findings, func(f finding) bool { return f.says("different data") || f.says("ends with other data") })
-	if !blocked || !a.lineage.copied {
+	if !blocked || !a.hasRivalBackups() {
 		a.fail(ruleOwnData, "nothing serves:\n%s", describe(findings))
 	}
 }

@@ -55,6 +55,7 @@ type machine struct {
 	secret   string     // of a machine that was declared gone: a value that was written afterwards
 	beaten   time.Time  // its last heartbeat
 	alarmed  time.Time  // since when its status has had a problem that only the operator can clear
+	returned time.Time  // when its server first started although it was no longer wanted
 }
 
 type role int
@@ -186,6 +187,9 @@ func (m *machine) wipe(dir string) {
 func (m *machine) start() {
 	if m.service != nil {
 		return
+	}
+	if m.role != wanted && m.returned.IsZero() {
+		m.returned = time.Now()
 	}
 	p := m.spawn(func(p *process) {
 		for p.keelson(strings.Fields(m.serviceArgs()), io.Discard) != exitRemoved && jobs.Sleep(p.ctx, restartPause) {

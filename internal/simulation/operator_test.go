@@ -467,7 +467,7 @@ func (w *world) recover() bool {
 			w.configure(m, true)
 			out, ok = m.run(args...)
 		}
-		if w.lineage.copied && strings.Contains(out, "name the backup with --from") && w.newestSnapshot(m) != "" {
+		if w.hasRivalBackups() && strings.Contains(out, "name the backup with --from") && w.newestSnapshot(m) != "" {
 			out, ok = m.run(append(args, "--from="+w.newestSnapshot(m))...)
 		}
 		advisesRestore := strings.Contains(out, "run keelson restore, and then this command") || strings.Contains(out, "keelson restore SOURCE")

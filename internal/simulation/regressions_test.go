@@ -54,9 +54,10 @@ var regressions = map[string]string{
 		"retired-boots:376103 restart:488072",
 	"snapshot of a drill": "8933 kill:669267 +reboot:368135 reset:983619 drill:960251 longer-retention:880616 +new-address:702708 " +
 		"changed-path:882190 restore:853971 lost-machines:542630 +lost-machines:24136",
-	"retiring the last member": "1799121623 replace:152259 +replace:585452 +rolling-replacement:76805",
-	"growing in an outage":     "22 rolling-replacement:688365 lost-machines:781718 +grow:747549 retired-beside-reboot:468205",
-	"lost snapshot file":       "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
+	"retiring the last member":  "1799121623 replace:152259 +replace:585452 +rolling-replacement:76805",
+	"growing in an outage":      "22 rolling-replacement:688365 lost-machines:781718 +grow:747549 retired-beside-reboot:468205",
+	"lost snapshot file":        "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
+	"old node between restores": "1799148083 replace:861365 lost-disks:258884 retired-boots:20611 lost-disks:34198",
 	"single node finds an old one": "1799104328 rolling-replacement:599767 shrink:870934 lost-machines:240402 retired-boots:981920 " +
 		"+lost-disk:814012",
 }

@@ -77,7 +77,7 @@ func (m *machine) restore(args ...string) bool {
 		m.w.rewound = true // either choice gives up the writes of the other
 		out, ok = m.run(append(command, strings.Fields(choice[1])...)...)
 	}
-	if ok || len(args) > 0 || !m.w.lineage.copied || !strings.Contains(out, "keelson restore SOURCE") {
+	if ok || len(args) > 0 || !m.w.hasRivalBackups() || !strings.Contains(out, "keelson restore SOURCE") {
 		return ok
 	}
 	if m.w.site.continuous != nowhere {
