@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -36,7 +37,8 @@ type bucket struct {
 	api     http.Handler
 	refuses int // while positive, it answers with 503
 
-	foreign map[string]bool // the names of objects that stray machines have written
+	foreign  map[string]bool     // the names of objects that stray machines have written
+	uploader map[string]*machine // of each object, by name
 
 	keeps   int        // how many snapshots must stay
 	shipper *machine   // of the newest part of the continuous backup
@@ -46,6 +48,7 @@ type bucket struct {
 
 func newBucket(w *world) *bucket {
 	b := &bucket{w: w, adapter: newAdapter(), objects: s3mem.New(), keeps: w.retention, foreign: map[string]bool{}}
+	b.uploader = map[string]*machine{}
 	check(b.objects.CreateBucket(bucketName))
 	b.api = gofakes3.New(b.objects, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
 	w.net.plug(b.adapter, netip.MustParseAddr(bucketIP))
@@ -90,8 +93,11 @@ func (b *bucket) serve(answer *httptest.ResponseRecorder, r *http.Request) {
 	if i < 0 || answer.Code >= http.StatusMultipleChoices {
 		return
 	}
+	if r.Method == http.MethodPut {
+		b.uploader[path.Base(r.URL.Path)] = b.w.machines[i]
+	}
 	switch m := b.w.machines[i]; {
-	case deletes && b.snapshots() < min(before, b.keeps):
+	case deletes && b.snapshots() < min(before, b.keeps) && !b.withdraws(m, path.Base(r.URL.Path)):
 		b.w.fail(ruleRetention, "%s has deleted a snapshot, so %d are left, and the operator keeps %d", m, b.snapshots(), b.keeps)
 	case r.Method != http.MethodPut:
 	case claimName.MatchString(r.URL.Path):
@@ -101,6 +107,12 @@ func (b *bucket) serve(answer *httptest.ResponseRecorder, r *http.Request) {
 	case m.role == stray || m.role == outlived && m.on:
 		b.foreign[path.Base(r.URL.Path)] = true
 	}
+}
+
+// withdraws reports whether m deletes an upload of its own that it has not called a backup.
+// A server does that if it stops, or loses the link, before it has read the upload back.
+func (b *bucket) withdraws(m *machine, name string) bool {
+	return b.uploader[name] == m && !bytes.Contains(must(os.ReadFile(m.logFile())), []byte(`"name":"`+name))
 }
 
 // shipped checks that the writer of the continuous backup changes only with a claim, and never to a copy of a running site.
