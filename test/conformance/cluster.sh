@@ -62,11 +62,12 @@ start kube-apiserver --etcd-servers="$endpoints" --etcd-compaction-interval=1m -
 await kubectl get --raw=/readyz
 kubectl create clusterrolebinding kubelet-client --clusterrole=system:kubelet-api-admin --user=kube-apiserver-kubelet-client
 
-# Both exit if they cannot renew their leases. The default of ten seconds is too short for six clusters on a busy machine.
+# Both exit if they cannot renew their leases. The default of ten seconds is too short for four clusters on a busy machine.
 leases=(--leader-elect-lease-duration=90s --leader-elect-renew-deadline=60s)
+# With its default of ten workers, the namespace controller falls behind the tests, and one of them waits for it.
 start kube-controller-manager --kubeconfig=controller-manager.conf --secure-port=0 "${leases[@]}" --use-service-account-credentials \
 	--root-ca-file="$pki/ca.crt" --service-account-private-key-file="$pki/sa.key" --flex-volume-plugin-dir=/run/volume-plugins \
-	--cluster-signing-cert-file="$pki/ca.crt" --cluster-signing-key-file="$pki/ca.key"
+	--cluster-signing-cert-file="$pki/ca.crt" --cluster-signing-key-file="$pki/ca.key" --concurrent-namespace-syncs=40
 start kube-scheduler --kubeconfig=scheduler.conf --secure-port=0 "${leases[@]}"
 
 cat >Corefile <<END

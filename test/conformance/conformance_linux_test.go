@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -55,6 +56,7 @@ type part struct {
 }
 
 // inSetup runs a test for both parts at once. The tests marked Serial each need a whole cluster, and wait for 17 minutes in all.
+// The other part keeps two cores busy, so the setups take turns at it. Side by side, they miss the tests' deadlines.
 func (s *suite) inSetup(t *testing.T, setup string, test func(*testing.T, part)) {
 	serial := part{name: "serial", labels: "Conformance && Serial", processes: 1}
 	parallel := part{name: "parallel", labels: "Conformance && !Serial", processes: 12}
@@ -71,6 +73,10 @@ func (s *suite) inSetup(t *testing.T, setup string, test func(*testing.T, part))
 		}
 		t.Run(setup+"/"+p.name, func(t *testing.T) {
 			t.Parallel()
+			if p.processes > 1 {
+				s.turn.Lock()
+				t.Cleanup(s.turn.Unlock)
+			}
 			test(t, p)
 		})
 	}
@@ -83,6 +89,7 @@ type suite struct {
 	images   string
 	wanted   []string // the names of the tests to run
 	excluded []string
+	turn     sync.Mutex // is held by the cluster that runs tests in parallel
 }
 
 func newSuite(t *testing.T) *suite {
