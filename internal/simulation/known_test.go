@@ -15,7 +15,17 @@ type knownFailure struct {
 	plan  string // a short one that usually ends in it
 }
 
-var knownFailures = []knownFailure{}
+var knownFailures = []knownFailure{
+	// Restored data waits a minute before it takes over the continuous backup. If it grows into a cluster meanwhile, only the
+	// founder knows where it came from. Without the founder, status says that nothing is backed up, and the log advises a new location.
+	{
+		name: "founder lost just after a restore",
+		rule: ruleAdvice,
+		signs: `serves its data as the cluster's first[^\n]*\n[^\n]* lose power\n.*keelson found no data.*join --recover.*` +
+			`BROKEN: [^\n]*: continuous-backup remain:\n[^\n]*belongs to another server`,
+		plan: "1799155103 rollback:765592 lost-disk:549405 +lost-disk:309844 +grow:748856",
+	},
+}
 
 func findKnown(r *result) *knownFailure {
 	for i, k := range knownFailures {
