@@ -418,13 +418,24 @@ func (a *actor) newAddress() {
 	all = all[:oneOf(a.random, 1, len(all))]
 	a.powerOff(all...)
 	for _, m := range all {
-		m.ip = a.world.newAddress()
+		a.readdress(m)
 	}
 	a.bootAll(all)
 	for _, m := range all {
 		if isCluster(a.world) && m.joinArgs == nil {
 			m.joinArgs = addressesOf(a.with(wanted))
 			m.join()
+		}
+	}
+}
+
+// readdress gives m a new address, which the operator also puts into each keelson join that has yet to succeed.
+func (w *world) readdress(m *machine) {
+	old := m.ip.String()
+	m.ip = w.newAddress()
+	for _, other := range w.machines {
+		if i := slices.Index(other.joinArgs, old); i >= 0 {
+			other.joinArgs[i] = m.ip.String()
 		}
 	}
 }

@@ -108,6 +108,8 @@ func (m *machine) join() bool {
 	switch lost := m.w.named(regexp.MustCompile(`add --replace=(\S+)`), out); {
 	case lost != nil && lost.role != wanted:
 		flag, m.replaces = "--replace="+lost.name, append(m.replaces, lost)
+	case lost == m: // it has lost both its data and its address
+		flag = "--replace=" + m.name
 	case strings.Contains(out, "or omit the flag") && len(m.replaces) > 0: // a restore has forgotten the member
 		m.replaces, m.joinArgs = nil, slices.DeleteFunc(m.joinArgs, func(arg string) bool { return strings.HasPrefix(arg, "--replace") })
 		return m.join()

@@ -58,6 +58,7 @@ var regressions = map[string]string{
 	"growing in an outage":      "22 rolling-replacement:688365 lost-machines:781718 +grow:747549 retired-beside-reboot:468205",
 	"lost snapshot file":        "8400 quiet-spell:128539 restore:739867 lost-machines:173438",
 	"old node between restores": "1799148083 replace:861365 lost-disks:258884 retired-boots:20611 lost-disks:34198",
+	"new disk and address":      "1799156762 new-address:194293 lost-disk:917619 +restart:140591 +new-address:999945",
 	"single node finds an old one": "1799104328 rolling-replacement:599767 shrink:870934 lost-machines:240402 retired-boots:981920 " +
 		"+lost-disk:814012",
 }
