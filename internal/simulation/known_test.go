@@ -25,6 +25,15 @@ var knownFailures = []knownFailure{
 			`BROKEN: [^\n]*: continuous-backup remain:\n[^\n]*belongs to another server`,
 		plan: "1799155103 rollback:765592 lost-disk:549405 +lost-disk:309844 +grow:748856",
 	},
+	// A leader records its own new address only when another member confirms it, and a newcomer calls the recorded one.
+	// So one of two nodes that moves while it runs alone cannot add a node until the lost member is removed.
+	{
+		name: "lone leader at a new address",
+		rule: ruleAdvice,
+		signs: `BROKEN: [^\n]*: alone, down, endpoint remain:\n.*` +
+			`waiting to join a cluster: the leader has not told its settings: [^\n]* no answer within`,
+		plan: "1799156762 new-address:194293 lost-disk:917619 +new-address:202113",
+	},
 }
 
 func findKnown(r *result) *knownFailure {
