@@ -385,14 +385,22 @@ func (w *world) followSetting(f finding) bool {
 func (w *world) followDown(f finding) bool {
 	advised := advisedRemoval.FindStringSubmatch(f.Next)
 	node := w.named(regexp.MustCompile(`^(\S+)`), f.Node)
-	if advised == nil || node != nil && node.role == wanted {
+	keeps := node != nil && node.role == wanted
+	if advised == nil || keeps && !node.isOtherMember(f.on.status()) {
 		return false
 	}
 	_, ok := f.on.run("member", "remove", advised[1])
-	if ok && node != nil {
+	if ok && keeps {
+		node.restart() // it takes its name back, by which the rules know it
+	} else if ok && node != nil {
 		w.declareGone(node, "as advised")
 	}
 	return ok
+}
+
+// isOtherMember reports whether m has joined again after it lost both disk and address. Its old member still has its name.
+func (m *machine) isOtherMember(r *health.Report) bool {
+	return slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.State == health.Up && n.Name == m.ip.String()+":2380" })
 }
 
 // followSurplus removes a voter that the operator does not want, or else raises the size.
