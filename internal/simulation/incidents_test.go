@@ -600,7 +600,8 @@ func (a *actor) refusedReturn() {
 
 // expectRetiredOut boots the machines that have been retired so far. None may get new data.
 func (a *actor) expectRetiredOut() {
-	old, secret := slices.DeleteFunc(a.with(retired), func(m *machine) bool { return !m.enabled || m.busy }), fmt.Sprint(a.random.Uint64())
+	old := slices.DeleteFunc(a.with(retired), func(m *machine) bool { return !m.enabled || m.busy || m.isBlank() })
+	secret := fmt.Sprint(a.random.Uint64())
 	a.within(time.Minute, func() bool { return a.clients.put(a.clients.anyMachine(), secret) })
 	for _, m := range old {
 		m.boot()
@@ -612,6 +613,12 @@ func (a *actor) expectRetiredOut() {
 		}
 	}
 	a.powerOff(old...)
+}
+
+// isBlank reports whether m's disk has no trace of a membership. It then counts as a new node, as docs/join.md says.
+func (m *machine) isBlank() bool {
+	_, isMember, err := raftlog.Identify(m.dataDir())
+	return err == nil && !isMember && memberfile.Load(m.dataDir()).Former == 0
 }
 
 // oldNodesReturn boots machines that were taken for lost. They must leave the site and its backup alone.

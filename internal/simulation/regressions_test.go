@@ -60,6 +60,7 @@ var regressions = map[string]string{
 	"old node between restores": "1799148083 replace:861365 lost-disks:258884 retired-boots:20611 lost-disks:34198",
 	"new disk and address":      "1799156762 new-address:194293 lost-disk:917619 +restart:140591 +new-address:999945",
 	"back as another member":    "1799156970 replace:642275 lost-disk:476429 +replace:440727 +new-address:471276",
+	"retired without data":      "1799157086 new-address:925054 lost-disks:979291 +rolling-replacement:227357 retired-beside-reboot:163847",
 	"single node finds an old one": "1799104328 rolling-replacement:599767 shrink:870934 lost-machines:240402 retired-boots:981920 " +
 		"+lost-disk:814012",
 }
