@@ -139,15 +139,23 @@ type PageQuery struct {
 	strict bool // omit the record that exceeds bytes, even if it is the first
 }
 
-// ReadPage runs the query for t's next page, which starts at seq from.
-func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any) (p *sharedlog.Page, provisional bool, err error) {
+// ReadPage runs the query for t's next page, which starts at seq from. A read-only server may lack batches that are stored, so
+// the result is then errReadOnly, the driver's error.
+func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any, errReadOnly error) (
+	p *sharedlog.Page, provisional bool, err error,
+) {
+	var writable bool
 	p = &sharedlog.Page{}
 	var seq *int64 // NULL in the only row of an empty page
 	var r eventlog.Row
 	rows, bytes := min(t.Rows(), int(t.bytes/RowOverhead)), min(int64(t.bytes), eventlog.ReadBytes)
 	err = q.Each(ctx, sql, []any{int64(t.After), from, rows, t.strict, bytes}, []any{
-		&p.Head, &p.Newest, &p.Epoch, &p.Guard, &p.Floor, &p.Previous, &provisional, &p.Durable, &seq, &r.Header, &r.Key, &r.Value, &r.Batch,
+		&writable, &p.Head, &p.Newest, &p.Epoch, &p.Guard, &p.Floor, &p.Previous, &provisional, &p.Durable,
+		&seq, &r.Header, &r.Key, &r.Value, &r.Batch,
 	}, func() error {
+		if !writable {
+			return errReadOnly
+		}
 		if seq != nil {
 			r.Seq = *seq
 			p.Rows = append(p.Rows, r)

@@ -2,6 +2,7 @@ package sqllog_test
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -83,4 +84,19 @@ func TestWritableReplica(t *testing.T) {
 	replica.exec(t, "STOP REPLICA")
 	examines(t, alone.Roster(), "")
 	retryUntil(t, func() error { _, err := log.Head(t.Context()); return err })
+}
+
+// TestTailOnReplica: after an unknown outcome, an empty tail means that the batch is not stored. A replica cannot know that.
+func TestTailOnReplica(t *testing.T) {
+	d := sharedServer(t, "mysql").fresh()
+	log, err := mysql.Open(t.Context(), mysql.Options{URL: d.url(d.name), Timeout: 3 * time.Second, Logger: testaid.NoLog()})
+	testaid.Must(t, err)
+	defer log.Close()
+	sharedtest.Load(t, log)
+	_, err = log.Head(t.Context()) // a new connection would be refused
+	testaid.Must(t, err)
+	setGlobal(t, d, "read_only", "ON")
+	if batches, err := log.Tail(t.Context(), 0, 1); !errors.Is(err, mysql.ErrUnavailable) {
+		t.Errorf("Tail: %v, %v", batches, err)
+	}
 }

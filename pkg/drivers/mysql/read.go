@@ -45,7 +45,7 @@ var (
 	// selectTail returns at least one row, with the state of the log and, if it still
 	// exists, the id of the batch before. The rows are not sorted: for that the server
 	// would write them, with their values, into a file first.
-	selectTail = "SELECT h.position, h.newest, h.epoch, h.fence, k.floor," +
+	selectTail = "SELECT " + writable + ", h.position, h.newest, h.epoch, h.fence, k.floor," +
 		" (SELECT batch FROM keelson_log FORCE INDEX (keelson_begins) WHERE begins = ?), @@GLOBAL.log_bin = 0, 0," +
 		" r.seq, r.header, r.`key`, r.value, r.batch" +
 		" FROM keelson_log h JOIN keelson_kept k ON k.id = 1" +
@@ -75,7 +75,7 @@ func (c conn) tail(ctx context.Context, t sqllog.PageQuery, query string) (p *sh
 	if err != nil {
 		return nil, false, err
 	}
-	p, noBinlog, err := sqllog.ReadPage(ctx, c, query, t, from)
+	p, noBinlog, err := sqllog.ReadPage(ctx, c, query, t, from, errReadOnly)
 	slices.SortFunc(p.Rows, func(a, b eventlog.Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	if len(p.Rows) > 0 && p.Rows[0].Seq != from { // the first record is deleted, so the batch is not whole
 		p.Rows = nil

@@ -88,9 +88,10 @@ type classifier struct{}
 
 func (classifier) Class(err error) sqllog.Class {
 	e := serverError(err)
+	standby, silent := isCode(err, codeReadOnly) || errors.Is(err, errReadOnly), e == nil && pgconn.Timeout(err)
 	return sqllog.Class{
 		Final: isFinal(err), Transient: isTransient(err), NotDone: notDone(err),
-		Outdated: e != nil && e.Code == codeReadOnly || e == nil && pgconn.Timeout(err), // now a standby, or silent
+		Outdated: standby || silent,
 		Damage:   e != nil && strings.HasPrefix(e.Code, classDamage) && !isGatewayRefusal(err),
 		NoTables: isCode(err, codeNoTable) || isCode(err, codeNoSchema), Busy: e != nil && isBusy(e) || isGatewayRefusal(err),
 		Unauthorized: e != nil && strings.HasPrefix(e.Code, classAuthorization),

@@ -14,7 +14,7 @@ const (
 	// It begins with seq $2, or with the first record of position $1 + 1
 	// if $2 is NULL. There is at least one row, with the state of the log and, if it
 	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
-	selectTail = `SELECT h.position, h.seq, h.epoch, h.fence, k.floor,
+	selectTail = `SELECT (SELECT current_setting('transaction_read_only') = 'off'), h.position, h.seq, h.epoch, h.fence, k.floor,
 			(SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
 			(SELECT ` + replicated + `), (SELECT coalesce(` + markedAt + `, 0)), r.seq, r.header, r.key, r.value, r.batch
 		FROM keelson.head h CROSS JOIN keelson.kept k LEFT JOIN (
@@ -93,7 +93,7 @@ func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, 
 
 // readPage also reports whether the page may be provisional.
 func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (*sharedlog.Page, bool, error) {
-	p, replicated, err := sqllog.ReadPage(ctx, q, selectTail, t, from)
+	p, replicated, err := sqllog.ReadPage(ctx, q, selectTail, t, from, errReadOnly)
 	return p, replicated || c.l.flushes, err
 }
 
