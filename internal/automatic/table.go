@@ -213,6 +213,7 @@ var unnoticed = []Row{
 	{Job: jobs.Follow, Trigger: "another instance's write"},
 	{Job: jobs.Poll, Trigger: "5 ms to 4 s"},
 	{Job: jobs.Progress, Trigger: "2 s", Changes: "this instance's read position"},
+	{Job: jobs.Steps, Trigger: "30 s", Changes: "this instance's counter in the status table"},
 	{Job: jobs.Size, Trigger: "a stale size"},
 	{Job: jobs.Connections, Trigger: "1 s", Changes: "connections to the database"},
 	{Job: jobs.SharedFacts, Trigger: "2 s to 5 min", Changes: "the status table; the record of backup and history settings"},

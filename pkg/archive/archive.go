@@ -21,7 +21,7 @@
 //
 // Each time the data is loaded, the archive compares it with the segments. In a shared database it also checks
 // that other servers kept what they deleted. A failed write is retried, from memory in a data directory, before
-// the compaction continues with a break. The settings are stored beside the segments, so a server that lacks
+// the compaction continues with a break. An outage of a shared database never causes a break. The settings are stored beside the segments, so a server that lacks
 // them continues the history until it expires.
 //
 // Invariant: if the log has deleted a version that no segment has, the next segment skips
@@ -47,31 +47,38 @@ package archive
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/iolock"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// Blobs is where segments are kept. It is safe for concurrent use.
-type Blobs interface {
+// Editor changes Blobs, and lists them for that purpose. It is safe for concurrent use.
+type Editor interface {
 	// Put stores data under a new name. It is durable on return.
 	Put(ctx context.Context, name string, data []byte) error
 
 	// List returns the size of everything there is, by name.
 	List(ctx context.Context) (map[string]int64, error)
 
-	// Get returns what was stored under a name; ErrDropped if it is not there.
-	Get(ctx context.Context, name string) ([]byte, error)
-
 	// Delete removes what is there of the names.
 	Delete(ctx context.Context, names ...string) error
+}
+
+// ErrRefused marks an error of a shared database that works, except for the history.
+var ErrRefused = errors.New("the database refuses the history")
+
+// Blobs is where segments are kept. It is safe for concurrent use.
+type Blobs interface {
+	Editor
+
+	// Get returns what was stored under a name; ErrDropped if it is not there.
+	Get(ctx context.Context, name string) ([]byte, error)
 
 	// Scarce reports whether the disk is nearly full.
 	Scarce() bool
@@ -128,12 +135,14 @@ type Archive struct {
 	visible atomic.Pointer[progress] // a copy of progress, for readers
 	damaged atomic.Int64             // number of the newest segment that a reader found damaged
 
-	mu          sync.Mutex // guards the rest, and is held while blobs are changed
-	*progress              // a pointer keeps Archive comparable, as it was released
-	base        int64      // compact revision: what is freed after it is in segments, or in the log
-	loss        loss       // the last one that still matters, or zero
-	interrupted int64      // the last compaction that was unfinished when the data was loaded
-	finished    int64      // number of the segment that completed the last compaction
+	mu          iolock.Mutex // guards the rest, and is held while blobs are changed
+	*progress                // a pointer keeps Archive comparable, as it was released
+	editor      Editor       // for every change, and every listing that decides on one
+	failing     time.Time    // see noteFailure; zero after a success
+	base        int64        // compact revision: what is freed after it is in segments, or in the log
+	loss        loss         // the last one that still matters, or zero
+	interrupted int64        // the last compaction that was unfinished when the data was loaded
+	finished    int64        // number of the segment that completed the last compaction
 }
 
 // progress is what an Archive knows beyond its blobs.
@@ -149,7 +158,6 @@ type progress struct {
 	unsaved   []unsaved     // in order
 
 	purges purge.List
-	head   func(context.Context) (eventlog.Position, error) // Opened.Head
 
 	stamps wallclock.Stamps[segment] // not for readers of a copy
 	said   map[string]bool           // the problems that were logged; not for readers of a copy
@@ -173,7 +181,7 @@ type Stats struct {
 
 // New returns the archive whose segments are in blobs.
 func New(blobs Blobs, opt Options) *Archive {
-	a := &Archive{blobs: blobs, opt: opt, progress: &progress{said: make(map[string]bool), stamps: make(wallclock.Stamps[segment])}}
+	a := &Archive{blobs: blobs, editor: blobs, opt: opt, progress: &progress{said: make(map[string]bool), stamps: make(wallclock.Stamps[segment])}}
 	a.active = opt.Retention > 0
 	a.stats.Store(&Stats{})
 	a.publish()

@@ -135,7 +135,7 @@ func TestNoRoom(t *testing.T) {
 		a.Finish(ctx, 10*i+20)
 	}
 	blobs.scarce = true
-	a.tidy(ctx)
+	_ = a.tidy(ctx)
 	expect(t, blobs, 50, 30, seqs(21, 40))
 	warned(t, hook, "the disk is nearly full")
 	blobs.scarce, blobs.err = false, &os.PathError{Op: "write", Err: syscall.ENOSPC}
@@ -151,7 +151,7 @@ func TestNoRoom(t *testing.T) {
 	expect(t, blobs, 80, 60, seqs(61, 70))
 	a.Keep(ctx, &records{err: errors.New("the log does not answer")}, seqs(71, 80), 90)()
 	a.Finish(ctx, 90)
-	a.tidy(ctx)
+	_ = a.tidy(ctx)
 	expect(t, blobs, 90, 90, nil)
 }
 
@@ -176,7 +176,7 @@ func TestBounds(t *testing.T) {
 		t.Errorf("since revision %d: %v", oldest, found)
 	}
 	a.opt.Retention = -time.Second
-	a.tidy(ctx)
+	_ = a.tidy(ctx)
 	if oldest, found := show(t, blobs, 200); oldest != 200 || len(found) > 0 || a.Stats() != (Stats{}) {
 		t.Errorf("since revision %d: %v; %+v", oldest, found, a.Stats())
 	}

@@ -75,7 +75,7 @@ func TestLackOutlivesNodes(t *testing.T) {
 			}
 		}
 		time.Sleep(59 * time.Minute)
-		last.tidy(t.Context())
+		_ = last.tidy(t.Context())
 		if err := backfill(t, last, first, 10, 0); err != nil || last.Stats().Gap || len(stored(t, last.blobs).lacks) > 0 {
 			t.Errorf("at the end of the retention: %v, %+v", err, last.Stats())
 		}

@@ -145,6 +145,10 @@ func (h *Carried) TimeOf(revision eventlog.Revision) int64 { return h.fork.versi
 // Install stores the history beside the restored data.
 func (h *Carried) Install(ctx context.Context, blobs Blobs) error {
 	defer blobs.Lock(ctx)()
+	// In a shared database this is a first step, so that no later one reaches a host that lacks the data which is listed next.
+	if err := blobs.Delete(ctx); err != nil {
+		return err
+	}
 	c, err := read(ctx, blobs)
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ func TestClockStepExpiresNothing(t *testing.T) {
 			}
 			expect(t, blobs, revision, 0, seqs(1, revision))
 			time.Sleep(61 * time.Minute)
-			a.tidy(t.Context())
+			_ = a.tidy(t.Context())
 			expect(t, blobs, revision, revision, nil)
 		})
 	}

@@ -39,7 +39,7 @@ func (a *Archive) Run(ctx context.Context) {
 		p := a.visible.Load()
 		due := seconds == 0 || seconds%60 == 0 && (p.active || p.opened != nil)
 		if due || len(p.unsaved) > 0 || a.Stats().Bytes > 0 && a.blobs.Scarce() {
-			a.tidy(ctx)
+			_ = a.tidy(ctx)
 		}
 		select {
 		case <-time.After(jobs.UntilTick()):
@@ -47,18 +47,19 @@ func (a *Archive) Run(ctx context.Context) {
 		}
 	}
 	if len(a.visible.Load().unsaved) > 0 {
-		a.tidy(context.WithoutCancel(ctx))
+		_ = a.tidy(context.WithoutCancel(ctx))
 	}
 }
 
-func (a *Archive) tidy(ctx context.Context) {
+// tidy returns the error of its listing. It logs or reports all others.
+func (a *Archive) tidy(ctx context.Context) error {
 	a.mu.Lock()
 	defer a.unlock()
 	if len(a.unsaved) > 0 {
 		err := a.flush(ctx)
 		jobs.Report(ctx, jobs.History, err)
 		if err != nil {
-			return // it was logged when the segment was queued
+			return nil // it was logged when the segment was queued
 		}
 	}
 	c, err := a.look(ctx)
@@ -66,7 +67,7 @@ func (a *Archive) tidy(ctx context.Context) {
 		if a.active {
 			jobs.Report(ctx, jobs.HistoryCleanup, err)
 		}
-		return // the next Save says why
+		return err // the next Save says why
 	}
 	// A break must be on disk before the revision has caught up with the history of other data.
 	if a.active && a.broken && len(c.segments) > 0 && !a.opt.Shared && a.put(ctx, nil, a.base) == nil {
@@ -77,6 +78,7 @@ func (a *Archive) tidy(ctx context.Context) {
 	} else {
 		a.maintain(ctx)
 	}
+	return nil
 }
 
 // maintain brings the history within its limits. In a shared database, the caller has the lock of the blobs.
@@ -117,7 +119,7 @@ func (a *Archive) expire(ctx context.Context, c contents, bySize bool) {
 		a.noteLoss(ctx, c, last, disk)
 		obsolete = append(obsolete, slices.DeleteFunc(slices.Clone(c.replaced), func(s segment) bool { return s.number > last.number })...)
 	}
-	err := remove(ctx, a.blobs, append(obsolete, dropped...), a.renew(ctx, c), append(marks, a.reviewLoss(ctx, c)...)...)
+	err := remove(ctx, a.editor, append(obsolete, dropped...), a.renew(ctx, c), append(marks, a.reviewLoss(ctx, c)...)...)
 	jobs.Report(ctx, jobs.HistoryCleanup, err)
 	if err != nil && ctx.Err() == nil {
 		a.opt.Logger.WithError(err).Warn("old history cannot be dropped; trying again")
@@ -142,7 +144,7 @@ func (a *Archive) began(s segment) time.Time {
 
 // remove deletes the oldest segments first and the notes last, so that an interruption leaves
 // a valid history.
-func remove(ctx context.Context, blobs Blobs, segments []segment, notes []note, others ...string) error {
+func remove(ctx context.Context, blobs Editor, segments []segment, notes []note, others ...string) error {
 	var names []string
 	for _, s := range segments {
 		names = append(names, s.name())

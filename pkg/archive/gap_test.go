@@ -25,7 +25,7 @@ func start(t *testing.T, blobs Blobs, opt Options, compacted int64) (*Archive, *
 	opt.Logger = logrus.NewEntry(logger)
 	a := New(blobs, opt)
 	a.Begin(t.Context(), compacted, compacted, true)
-	a.tidy(t.Context())
+	_ = a.tidy(t.Context())
 	return a, hook
 }
 
@@ -79,7 +79,7 @@ func TestWithoutRetention(t *testing.T) {
 					expect(t, blobs, revision, 0, seqs(1, revision))
 				}
 				time.Sleep(3 * time.Minute)
-				a.tidy(t.Context())
+				_ = a.tidy(t.Context())
 				compact(t, a, 40)
 				if names, err := blobs.List(t.Context()); err != nil || len(names) > 0 {
 					t.Errorf("after the retention there are %v, %v", names, err)
@@ -102,11 +102,11 @@ func TestSharedSettings(t *testing.T) {
 			compact(t, a, int64(10*i+10))
 		}
 		time.Sleep(30 * time.Minute)
-		short.tidy(t.Context())
-		without.tidy(t.Context())
+		_ = short.tidy(t.Context())
+		_ = without.tidy(t.Context())
 		expect(t, blobs, 30, 0, seqs(1, 30))
 		time.Sleep(time.Hour)
-		short.tidy(t.Context())
+		_ = short.tidy(t.Context())
 		if c := stored(t, blobs); len(c.segments) > 0 || len(c.notes) != 1 {
 			t.Errorf("after the longest retention: %+v", c)
 		}
@@ -164,7 +164,7 @@ type locked struct {
 
 func (l *locked) Put(ctx context.Context, name string, data []byte) error {
 	if time.Now().Before(l.until) {
-		return errors.New("lock wait timeout")
+		return fmt.Errorf("%w: lock wait timeout", ErrRefused)
 	}
 	return l.Blobs.Put(ctx, name, data)
 }
@@ -201,7 +201,7 @@ func TestDirectoryFails(t *testing.T) {
 	testaid.Must(t, os.Remove(path))
 	testaid.Must(t, os.Rename(path+".away", path))
 	begins(t, a, 20, 0)
-	a.tidy(t.Context())
+	_ = a.tidy(t.Context())
 	start(t, blobs, options(), 20)
 	expect(t, blobs, 20, 0, seqs(1, 20))
 }
@@ -314,24 +314,6 @@ func TestLocksFillPool(t *testing.T) {
 		}
 		tenants.Wait()
 	})
-}
-
-// TestCompactionOfLostTimeline: a compaction that a failover has lost does not reach the new primary.
-func TestCompactionOfLostTimeline(t *testing.T) {
-	blobs, opt := InDirectory(t.TempDir()), options()
-	opt.Shared = true
-	a, _ := start(t, blobs, opt, 0)
-	compact(t, a, 10)
-	ctx, reload := context.WithCancel(t.Context())
-	defer reload()
-	a.Open(ctx, Opened{Revision: 10, Compacted: 10, Done: true, Head: func(context.Context) (eventlog.Position, error) {
-		reload()
-		return 0, eventlog.ErrLost
-	}})
-	a.Save(ctx, &records{}, Freed{Compacted: 20, Seqs: seqs(11, 20), Complete: true})()
-	if through := stored(t, blobs).newest().through; through != 10 {
-		t.Errorf("the history reaches revision %d", through)
-	}
 }
 
 // TestCrashInFirstCompaction: the history begins before a compaction that has deleted nothing yet.

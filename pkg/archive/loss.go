@@ -53,7 +53,7 @@ func (a *Archive) saveLoss(ctx context.Context, c contents) {
 	if !slices.Contains(c.losses, a.loss) {
 		bounded, cancel := context.WithTimeout(ctx, callTime)
 		defer cancel()
-		_ = a.blobs.Put(bounded, a.loss.name(), []byte("\n")) // reviewLoss tries again
+		_ = a.editor.Put(bounded, a.loss.name(), []byte("\n")) // reviewLoss tries again
 	}
 }
 

@@ -143,7 +143,7 @@ func (a *Archive) AgreeOnRetention(ctx context.Context, limit time.Duration) {
 	own := a.own()
 	own.finished = c.finished() // this must outlast the other notes
 	longer := slices.DeleteFunc(c.notes, func(n note) bool { return n.retention <= limit })
-	if a.write(ctx, own.name(), []byte("\n")) != nil || remove(ctx, a.blobs, nil, longer) != nil {
+	if a.write(ctx, own.name(), []byte("\n")) != nil || remove(ctx, a.editor, nil, longer) != nil {
 		return
 	}
 	a.opt.Logger.WithField("retention", limit.String()).Info("the history now has the longest retention of the running servers")

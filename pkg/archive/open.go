@@ -1,13 +1,13 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Opened describes data as it was loaded.
@@ -26,8 +26,8 @@ type Opened struct {
 	Jumps    []pack.Gap
 	Previous int64
 
-	// Head is eventlog.Log's, or nil. It fails if a shared database has lost writes of this data.
-	Head func(context.Context) (eventlog.Position, error)
+	// Editor, if set, replaces that of the Blobs. In a shared database, it ties each change to what this data has seen.
+	Editor Editor
 }
 
 // Begin is Open for a caller that knows that the log has deleted nothing of an unfinished
@@ -42,7 +42,7 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	a.mu.Lock()
 	defer a.unlock()
 	a.opened, a.base = &data, max(data.Compacted, 0)
-	a.head = data.Head
+	a.editor = cmp.Or(data.Editor, Editor(a.blobs))
 	a.restarts++
 	a.jumps = slices.Clone(data.Jumps)
 	for i, g := range a.jumps {
@@ -59,20 +59,11 @@ func (a *Archive) Open(ctx context.Context, data Opened) {
 	}
 }
 
-// confirm precedes each write. Blobs have their own connections, so after a failover they would
-// store a discarded timeline in the new primary.
-func (a *Archive) confirm(ctx context.Context) (err error) {
-	if a.opt.Shared && a.head != nil {
-		_, err = a.head(ctx)
-	}
-	return err
-}
-
 // look lists the blobs, and updates what depends on them.
 func (a *Archive) look(ctx context.Context) (contents, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	c, err := read(ctx, a.blobs)
+	c, err := read(ctx, a.editor)
 	if err == nil && a.opened != nil {
 		err = a.dropReplaced(ctx, &c)
 	}
@@ -109,7 +100,7 @@ func (a *Archive) dropReplaced(ctx context.Context, c *contents) error {
 		return err
 	}
 	a.opt.Logger.WithField("revision", a.base).Warn("the history restarts at this revision: the data is older than the history, as after a restore")
-	err = remove(ctx, a.blobs, slices.Concat(c.replaced, c.segments), nil, c.gapNames(math.MaxInt64)...)
+	err = remove(ctx, a.editor, slices.Concat(c.replaced, c.segments), nil, c.gapNames(math.MaxInt64)...)
 	c.replaced, c.segments, c.gaps = nil, nil, nil
 	return err
 }

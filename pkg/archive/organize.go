@@ -22,7 +22,7 @@ const (
 	minPackBytes = 16 << 10
 	// In a shared database, plain segments outlive their packing by this long, because other
 	// servers, of older releases too, look there for the records that are missing from the log.
-	sharedGrace = 2 * outagePatience
+	sharedGrace = 2 * refusalPatience
 )
 
 // limits returns the highest limits that apply.
@@ -96,7 +96,7 @@ func (a *Archive) organizeOnce(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := remove(ctx, a.blobs, a.obsolete(c), nil); err != nil {
+	if err := remove(ctx, a.editor, a.obsolete(c), nil); err != nil {
 		return false, err
 	}
 	v := &View{blobs: a.blobs, segments: a.readable(c.segments), compacted: math.MaxInt64}
@@ -160,12 +160,9 @@ func (a *Archive) rewrite(ctx context.Context, r *reader, group []segment, thin 
 	if thin != nil || slices.ContainsFunc(group, func(s segment) bool { return !p.replaces(s) }) {
 		p.thinnings++
 	}
-	if err := a.confirm(ctx); err != nil {
-		return 0, err
-	}
 	bounded, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
-	if err := merged.store(bounded, a.blobs, p.name()); err != nil {
+	if err := merged.store(bounded, a.editor, p.name()); err != nil {
 		return 0, err
 	}
 	a.stamps[p] = a.stamps[last]

@@ -112,7 +112,7 @@ func TestFull(t *testing.T) {
 					t.Errorf("after a restart: %+v", stats)
 				}
 				time.Sleep(opt.Retention + time.Second)
-				a.tidy(t.Context())
+				_ = a.tidy(t.Context())
 				if names, _ := blobs.List(t.Context()); a.Stats() != (Stats{}) || len(names) != 1 {
 					t.Errorf("after the retention: %+v, %v", a.Stats(), names)
 				}

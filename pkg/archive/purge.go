@@ -35,7 +35,7 @@ func (a *Archive) scrub(ctx context.Context) error {
 	if err := a.flush(ctx); err != nil {
 		return err
 	}
-	c, err := read(ctx, a.blobs)
+	c, err := read(ctx, a.editor)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (a *Archive) scrub(ctx context.Context) error {
 		errs = append(errs, a.scrubSegment(ctx, s))
 	}
 	// Delete also removes unfinished files, and the history of replaced data.
-	return errors.Join(append(errs, remove(ctx, a.blobs, c.replaced, nil), a.blobs.Delete(ctx))...)
+	return errors.Join(append(errs, remove(ctx, a.editor, c.replaced, nil), a.editor.Delete(ctx))...)
 }
 
 func (a *Archive) scrubSegment(ctx context.Context, s segment) error {
@@ -61,7 +61,7 @@ func (a *Archive) scrubSegment(ctx context.Context, s segment) error {
 	if _, err := a.rewrite(ctx, r, v.segments, new(big.Int)); err != nil {
 		return err
 	}
-	return a.blobs.Delete(ctx, s.name())
+	return a.editor.Delete(ctx, s.name())
 }
 
 func (v *View) hasPurged(ctx context.Context, purges purge.List) (found bool, err error) {

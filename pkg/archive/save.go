@@ -39,13 +39,12 @@ const (
 	localRecordsPerRead = 100              // without round trips, memory matters more
 	callTime            = 10 * time.Second // for one call of Blobs
 
-	// After an error the deletion waits while Save tries again: for patience, or for
-	// outagePatience if a shared database cannot be read or written. In a data directory, up to
+	// After an error the deletion waits while Save tries again: see givesUp. In a data directory, up to
 	// maxUnsaved bytes of segments wait in memory instead.
-	patience       = 2 * time.Second
-	outagePatience = 5 * time.Minute
-	retryPause     = time.Second
-	maxUnsaved     = 32 << 20
+	patience        = 2 * time.Second
+	refusalPatience = 5 * time.Minute
+	retryPause      = time.Second
+	maxUnsaved      = 32 << 20
 )
 
 // errNotKept: the log has deleted versions that no segment has.
@@ -65,8 +64,15 @@ func (a *Archive) Finish(ctx context.Context, compacted int64) {
 // or the history has a break. The caller calls done once the log has deleted them, so that other
 // servers do not store them again.
 func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) {
-	if !a.Active() {
-		a.tidy(ctx) // another server may have begun a history
+	for !a.Active() {
+		err := a.tidy(ctx) // another server may have begun a history
+		if !a.isOutage(err) {
+			break
+		}
+		jobs.Report(ctx, jobs.Compaction, err)
+		if !jobs.Sleep(ctx, retryPause) {
+			return func() {}
+		}
 	}
 	if !a.Active() {
 		a.skip(freed.Compacted)
@@ -74,7 +80,7 @@ func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) 
 	}
 	a.addJumps(freed.Gaps)
 	done = a.blobs.Lock(ctx)
-	for start := time.Now(); a.try(ctx, log, freed, time.Since(start)) != nil; done = a.blobs.Lock(ctx) {
+	for ; a.try(ctx, log, freed) != nil; done = a.blobs.Lock(ctx) {
 		// A lock takes a connection, so the locks of several servers can leave a pooler none
 		// for the work. They must not all try again at once.
 		done()
@@ -101,7 +107,7 @@ func (a *Archive) skip(compacted int64) {
 }
 
 // try is one attempt of Save. It returns an error if another attempt should follow.
-func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Duration) error {
+func (a *Archive) try(ctx context.Context, log Log, freed Freed) error {
 	a.mu.Lock()
 	defer a.unlock()
 	c, err := a.look(ctx)
@@ -118,10 +124,9 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
+	lasted := a.noteFailure(err)
 	if err != nil {
-		// While the history is already interrupted, waiting would delay every compaction.
-		final := a.said["break"] || space.IsFull(err) || errors.Is(err, errNotKept) || errors.Is(err, eventlog.ErrCorrupt)
-		if !final && (waited < patience || waited < outagePatience && a.opt.Shared) {
+		if !a.givesUp(err, lasted) {
 			if a.once("retry") {
 				a.opt.Logger.WithError(err).Warn("the history cannot be written; compacted versions stay in the datastore while keelson tries again")
 			}
@@ -141,6 +146,41 @@ func (a *Archive) try(ctx context.Context, log Log, freed Freed, waited time.Dur
 		a.maintain(ctx)
 	}
 	return nil
+}
+
+// isOutage reports whether err says nothing about the history, because its database does not work at all.
+func (a *Archive) isOutage(err error) bool {
+	ofHistory := errors.Is(err, ErrRefused) || errors.Is(err, errNotKept) || errors.Is(err, eventlog.ErrCorrupt) || space.IsFull(err)
+	return err != nil && a.opt.Shared && !ofHistory
+}
+
+// noteFailure takes the result of an attempt, and returns for how long the history itself has been failing.
+func (a *Archive) noteFailure(err error) time.Duration {
+	if err == nil || a.isOutage(err) {
+		a.failing = time.Time{}
+		return 0
+	}
+	if a.failing.IsZero() {
+		a.failing = time.Now()
+	}
+	return time.Since(a.failing)
+}
+
+// givesUp decides whether to break the history, so that a failure of the history alone cannot fill the datastore.
+func (a *Archive) givesUp(err error, lasted time.Duration) bool {
+	switch {
+	case a.isOutage(err): // nothing can be deleted either
+		return false
+	case a.said["break"]: // waiting would delay every compaction
+		return true
+	case space.IsFull(err), errors.Is(err, eventlog.ErrCorrupt):
+		return true
+	case errors.Is(err, errNotKept): // a failover between two reads looks the same, once
+		return lasted >= retryPause
+	case a.opt.Shared:
+		return lasted >= refusalPatience
+	}
+	return lasted >= patience
 }
 
 func (a *Archive) save(ctx context.Context, log Log, freed Freed, c contents) error {
@@ -347,20 +387,17 @@ func (a *Archive) writeSegment(ctx context.Context, u unsaved) error {
 
 // write stores a blob. On a full disk, the oldest segments give way.
 func (a *Archive) write(ctx context.Context, name string, data []byte) error {
-	if err := a.confirm(ctx); err != nil {
-		return err
-	}
 	if _, ours := a.blobs.(*directory); !ours { // other Blobs may keep it
 		data = slices.Clone(data)
 	}
 	for {
 		bounded, cancel := context.WithTimeout(ctx, callTime)
-		err := a.blobs.Put(bounded, name, data)
+		err := a.editor.Put(bounded, name, data)
 		cancel()
 		if !space.IsFull(err) {
 			return err
 		}
-		c, listErr := read(ctx, a.blobs)
+		c, listErr := read(ctx, a.editor)
 		if listErr != nil || len(c.segments) == 0 {
 			return err
 		}
@@ -368,7 +405,7 @@ func (a *Archive) write(ctx context.Context, name string, data []byte) error {
 			c.notes = nil // they go with the last segment
 		}
 		dropped := c.segments[:(len(c.segments)+1)/2]
-		if remove(ctx, a.blobs, slices.Concat(c.replaced, dropped), c.notes) != nil {
+		if remove(ctx, a.editor, slices.Concat(c.replaced, dropped), c.notes) != nil {
 			return err
 		}
 		a.noteLoss(ctx, c, dropped[len(dropped)-1], true)

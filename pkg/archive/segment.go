@@ -77,7 +77,7 @@ type contents struct {
 	assumed  bool // notes has one that is not stored yet
 }
 
-func read(ctx context.Context, blobs Blobs) (c contents, err error) {
+func read(ctx context.Context, blobs Editor) (c contents, err error) {
 	names, err := blobs.List(ctx)
 	if err != nil {
 		return c, err

@@ -73,7 +73,7 @@ func (p *spooled) slice(offset, length int64) ([]byte, error) {
 }
 
 // store makes the pack a blob.
-func (p *spooled) store(ctx context.Context, blobs Blobs, name string) error {
+func (p *spooled) store(ctx context.Context, blobs Editor, name string) error {
 	if d, ok := blobs.(*directory); ok {
 		return d.put(name, p.from(0))
 	}

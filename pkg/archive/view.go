@@ -60,7 +60,7 @@ func (v *View) AfterGap() bool { return v.restarted }
 // View returns what is kept for data with this compact revision.
 func (a *Archive) View(ctx context.Context, compacted int64) (*View, error) {
 	if a.visible.Load().opened != nil {
-		a.tidy(ctx)
+		_ = a.tidy(ctx) // the next listing reports it
 	}
 	p := a.visible.Load()
 	c, err := read(ctx, a.blobs)

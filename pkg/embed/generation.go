@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -56,6 +57,10 @@ func (g *generation) load(ctx context.Context) error {
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
 		syncLog = b.timedSync(log)
 	}
+	var historyEditor archive.Editor
+	if shared := sharedOf(g.data); shared != nil {
+		historyEditor = shared.EditHistory()
+	}
 	// The server lives longer than the context it is started with: stopping
 	// has its own order.
 	s, err := store.Open(b.jobs.Context(ctx), log, store.Options{
@@ -81,6 +86,7 @@ func (g *generation) load(ctx context.Context) error {
 		OnCompact:      b.compactions.observe,
 		Sync:           syncLog,
 		Archive:        b.history,
+		HistoryEditor:  historyEditor,
 		Purges:         g.purger.Ledger(),
 		Now:            b.set.Now,
 	})

@@ -296,8 +296,9 @@ type Log interface {
 	// are ignored, so that a compaction which was cut off can be repeated. The
 	// caller names only records below the newest KindCompact record. The head
 	// does not move. The freed space is used again. Compact returns when the
-	// deletion is durable, or would be repeated after a crash. It works in
-	// small steps while Appends continue.
+	// deletion is durable, or would be repeated after a crash. If a deletion is
+	// taken back, so are all later ones, and the log fails before it makes
+	// another. It works in small steps while Appends continue.
 	Compact(ctx context.Context, seqs []int64) error
 
 	// Scan begins to read the whole log while Append continues. It stops deletions first,

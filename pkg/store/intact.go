@@ -38,10 +38,10 @@ func (l *loader) load(r *eventlog.Record) error {
 }
 
 // opened describes a state that was just loaded, and not trimmed yet, to the archive.
-func (l *loader) opened(log eventlog.Log) archive.Opened {
+func (l *loader) opened(editor archive.Editor) archive.Opened {
 	st := *l.state
 	return archive.Opened{
-		Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Jumps: l.jumps, Previous: l.previous(), Head: log.Head,
+		Revision: st.revision, Compacted: st.compacted, Done: st.trimmed(), Jumps: l.jumps, Previous: l.previous(), Editor: editor,
 		Intact: func(since int64) bool { return st.intact(since, l.jumps) },
 	}
 }

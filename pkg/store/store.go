@@ -84,6 +84,8 @@ type Options struct {
 	Sync func(context.Context, eventlog.Position) error
 	// Archive keeps the versions of keys that compactions free; nil: nobody does.
 	Archive *archive.Archive
+	// HistoryEditor is archive.Opened.Editor, which a shared log supplies.
+	HistoryEditor archive.Editor
 	// Purges is for keelson's own use, and may be nil.
 	Purges *purge.Ledger
 	// Now is the clock of the times that records get; nil is time.Now.
@@ -242,7 +244,7 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	s.deleter = newDeleter(log, opt.Logger)
 	s.deleter.onCompact = opt.OnCompact
 	if opt.Archive != nil {
-		opt.Archive.Open(ctx, loading.opened(log))
+		opt.Archive.Open(ctx, loading.opened(opt.HistoryEditor))
 		s.deleter.archive = opt.Archive
 		s.deleter.sync = func(ctx context.Context) error { return s.Sync(ctx, s.Position()) }
 	}

@@ -74,6 +74,7 @@ const (
 	Serve          Job = "serve"
 	SharedFacts    Job = "shared_facts"
 	Size           Job = "size"
+	Steps          Job = "steps"
 	Supervise      Job = "supervise"
 	Vacuum         Job = "vacuum"
 	Watches        Job = "watches"

@@ -24,6 +24,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -188,6 +189,10 @@ type Log interface {
 type SharedLog interface {
 	Log
 	lease.Notes
+
+	// EditHistory returns the way to change the history of this log. Each call commits only if the database still has all that
+	// the earlier ones, Load and Compact have written or seen. Otherwise the log fails.
+	EditHistory() archive.Editor
 }
 
 // Server is the server that has opened a datastore, as the datastore sees it.

@@ -31,6 +31,12 @@ func ExplainNoTable(err error) error {
 	return fmt.Errorf("%w; %w", err, errNoTable)
 }
 
+// cannotCreate explains the failure to add a table that older data lacks.
+func cannotCreate(table string, err error) error {
+	return fmt.Errorf("cannot create the table %s (keelson_%[1]s on MySQL): "+
+		"start keelson once as a user who may create tables, then grant the rights again: %w", table, err)
+}
+
 // PowerCutWarning returns the warning for a setting, given as name=value, that makes the
 // server's files unsafe.
 func PowerCutWarning(setting string) string {

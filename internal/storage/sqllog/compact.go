@@ -22,17 +22,26 @@ func (l *Log) Compact(ctx context.Context, seqs []int64) error {
 		if err := l.WaitForReaders(ctx, part[len(part)-1], l.Behind, l.Pool.RequestReports); err != nil {
 			return err
 		}
-		if err := l.try(ctx, func(ctx context.Context, c Conn) error {
-			if _, err := l.checkHead(ctx, c); err != nil { // after a failover, these versions may be current again
-				return err
-			}
-			freed, err := c.Delete(ctx, part)
-			if err == nil && freed > 0 {
-				l.size.Freed.Store(freed)
-			}
+		if err := l.delete(ctx, part); err != nil {
 			return err
-		}); err != nil {
+		}
+	}
+	return nil
+}
+
+// delete deletes records in as many steps as their size needs.
+func (l *Log) delete(ctx context.Context, seqs []int64) error {
+	for more := true; more; {
+		var freed int64
+		err := l.step(ctx, l.Timeout, func(ctx context.Context, c Conn) (err error) {
+			freed, more, err = c.Delete(ctx, seqs)
 			return err
+		})
+		if err != nil {
+			return err
+		}
+		if freed > 0 {
+			l.size.Freed.Store(freed)
 		}
 	}
 	return nil

@@ -12,6 +12,8 @@
 //	reader    how far each instance has read
 //	name      a name that identifies the data, for its backups
 //	version   the version of the schema
+//	history   the versions that compactions have deleted
+//	status    what instances tell each other, and the counters of their steps
 //
 // # Append
 //
@@ -77,12 +79,26 @@
 // clients list again. A new epoch in the head fails the logs of the other instances. If
 // that write fails, the next log repeats it in Load (Resume).
 //
+// # Writes other than appends
+//
+// A crash or a failover can take back any commit, even one that was visible, so no write may depend on a commit that is gone:
+//
+//	deletions of records     steps (step.go): each commits only if the previous one is still there
+//	the history, purges      steps, and so is each listing that decides on a change (history.go)
+//	Load                     the first step, because the store relies on the deletions that it finds
+//	the schema, cluster ID   Load finds them in its snapshot, or fails
+//	the lessor's claim       names a random term, which no later claim repeats (term.go)
+//	a restore, an import     one transaction that starts a new epoch; steps then add the history
+//	tenants, users, roles    appends
+//	renewals, expiries       commit as durably as appends, before a client or a revoke relies on them
+//	reports, facts, marker   are written again within seconds, and an older value is safe
+//
 // # Leases
 //
 // The instance named in the lessor row keeps the deadlines. Another may take the row when
 // its term is over. ExpireLeases locks the row while it decides, so the next lessor and
 // every renewal see the decision, and an instance that wakes up late can decide nothing.
-// Terms are counted (term.go), so that a lessor knows whose checkpoint it may inherit.
+// Terms are numbered (term.go), so that a lessor knows whose checkpoint it may inherit.
 // Package duty makes a lessor resign that cannot do its work (role.go).
 //
 // # Compaction

@@ -20,6 +20,8 @@ type Config struct {
 	Errors  Errors
 	Commits Commits
 	SQL     SQL
+	Steps   StepSQL
+	History HistorySQL
 
 	Database string // names the database in errors; contains no secret
 	Logger   *logrus.Entry
@@ -76,9 +78,9 @@ type SQL struct {
 type Pool interface {
 	// With runs fn on a pooled connection.
 	With(ctx context.Context, fn func(Conn) error) error
-	// OpenSnapshot begins a read-only transaction that sees one state of the database, on a
+	// OpenSnapshot begins a transaction that sees one state of the database, on a
 	// connection that Close does not wait for.
-	OpenSnapshot(ctx context.Context) (q Querier, end func(), err error)
+	OpenSnapshot(ctx context.Context, access Access) (q Querier, end func(), err error)
 	// HoldCompaction calls fn with the head while no instance can delete records.
 	HoldCompaction(ctx context.Context, fn func(head eventlog.Position) error) error
 	// BeginImport begins a transaction on current tables. It may take arbitrarily long.
@@ -92,6 +94,15 @@ type Pool interface {
 	Reset()
 	Close()
 }
+
+// Access is the access mode of a transaction, as SQL spells it.
+type Access string
+
+// The access modes.
+const (
+	ReadOnly  Access = "READ ONLY"
+	ReadWrite Access = "READ WRITE"
+)
 
 // ImportTx is the transaction of an import.
 type ImportTx interface {
@@ -174,7 +185,7 @@ type Conn interface {
 type Reader interface {
 	// Head fails on a read-only server, which may have old data.
 	Head(ctx context.Context) (Head, error)
-	// Tail reads the next page for t. Provisional means that it may not be durable yet.
+	// Tail reads the next page for t. Provisional means that it may not be durable yet. Like Head, it fails on a read-only server.
 	Tail(ctx context.Context, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
 	// Fetch adds rows to f, and fills in lineage from the same state if there are any.
 	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error
@@ -201,8 +212,13 @@ type Writer interface {
 	RaiseGuard(ctx context.Context) (guard int64, err error)
 	// Insert inserts the rows of a in the caller's transaction. It does not change the head.
 	Insert(ctx context.Context, a *Append) error
-	// Delete deletes records, and returns the number of bytes ever freed, or 0 if not known.
-	Delete(ctx context.Context, seqs []int64) (freed int64, err error)
+	// Durably is Transaction. If it returns nil, the commit is as durable as that of an Append.
+	Durably(ctx context.Context, fn func() error) error
+	// Delete deletes the oldest of these records in the caller's transaction, as many as that should take. It returns
+	// the number of bytes ever freed, or 0 if not known, and whether records may be left.
+	Delete(ctx context.Context, seqs []int64) (freed int64, more bool, err error)
+	// InsertBlob adds a blob to the history in the caller's transaction, unless it has the name already.
+	InsertBlob(ctx context.Context, name string, data []byte) error
 	// Report stores how far this instance has read, and counts the others. With durable, all
 	// earlier commits are durable when it returns.
 	Report(ctx context.Context, seq int64, durable bool) (others int, err error)

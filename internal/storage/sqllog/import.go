@@ -3,6 +3,7 @@ package sqllog
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -215,5 +216,20 @@ func (l *Log) ClusterID(ctx context.Context, initial uint64) (uint64, error) {
 	if err != nil || text == nil {
 		return clusterid.Legacy, err
 	}
+	l.clusterID = *text
 	return clusterid.Parse(*text)
+}
+
+var errOtherClusterID = errors.New("a failover or a restore has changed the cluster ID while the data was being opened")
+
+// checkClusterID fails unless the snapshot q has the ID that ClusterID has returned.
+func (l *Log) checkClusterID(ctx context.Context, q Querier) error {
+	if l.clusterID == "" {
+		return nil
+	}
+	var text sql.NullString
+	if err := q.QueryRow(ctx, l.SQL.ClusterID).Scan(&text); err != nil || text.String == l.clusterID {
+		return err
+	}
+	return errOtherClusterID
 }

@@ -30,8 +30,8 @@ type liveSnapshot struct {
 }
 
 // openSnapshot is Pool.OpenSnapshot with heartbeats.
-func (l *Log) openSnapshot(ctx context.Context) (Querier, func(), error) {
-	q, end, err := l.Pool.OpenSnapshot(ctx)
+func (l *Log) openSnapshot(ctx context.Context, access Access) (Querier, func(), error) {
+	q, end, err := l.Pool.OpenSnapshot(ctx, access)
 	if err != nil {
 		return nil, nil, err
 	}

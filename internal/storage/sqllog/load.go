@@ -66,6 +66,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	l.presence.report() // a long load is no absence
 	l.presence.confirm()
 	l.Spawn(func() { jobs.Do(jobs.Progress, func() { l.reportLoop(periodic(context.WithoutCancel(ctx))) }) })
+	l.Background(func(ctx context.Context) { jobs.Do(jobs.Steps, func() { l.stepLoop(periodic(ctx)) }) })
 	return ld.Result(), nil
 }
 
@@ -75,7 +76,7 @@ func (l *Log) loadSnapshot(ctx context.Context, ld *loader, fn func(*eventlog.Re
 	var q Querier
 	var end func()
 	err := l.Retry(ctx, pageTimeout, func(ctx context.Context) (err error) {
-		q, end, err = l.openSnapshot(ctx)
+		q, end, err = l.openSnapshot(ctx, ReadWrite)
 		return err
 	})
 	if err != nil {
@@ -91,6 +92,10 @@ func (l *Log) loadSnapshot(ctx context.Context, ld *loader, fn func(*eventlog.Re
 	if err != nil {
 		return l.Errors.Wrap(cmp.Or(l.hiddenRows(ctx, q), err))
 	}
+	if err := l.checkClusterID(ctx, q); err != nil {
+		return l.Errors.Wrap(err)
+	}
+	l.commitLoad(ctx, q)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/patience"
+	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -41,6 +42,7 @@ type Operations interface {
 	Compact(ctx context.Context, seqs []int64) error
 	Size() eventlog.Size
 	Name(ctx context.Context) (string, error)
+	EditHistory() archive.Editor
 	Close() error
 
 	Lead(ctx context.Context, run func(context.Context) error) error
@@ -87,8 +89,10 @@ type Log struct {
 	failedRead  atomic.Pointer[failedAttempt] // see noteRead
 	grace       *patience.Grace               // for the committer; nil if Config.Timeout was set
 	pace        *pace.Tracker
+	steps       *steps
 	presence    presence
 	provisional provisional
+	clusterID   string // as ClusterID has found it; empty before, and for data that has none
 	loadedName  string // the name of the data; set by Load
 	tablesID    int64  // the result of SQL.TablesID; set by Load and Resume
 
@@ -108,6 +112,7 @@ func New(cfg Config) *Log {
 		Life: sharedlog.NewLife(cfg.Logger), Status: sharedlog.NewStatus(), Config: cfg,
 		Instance:   rand.Text(),
 		pace:       pace.NewTracker(),
+		steps:      newSteps(),
 		readers:    make(chan struct{}, cfg.Conns-reservedConns),
 		scans:      make(chan struct{}, MaxScans),
 		scanStarts: make(chan struct{}, cfg.ScanStarts),

@@ -89,7 +89,7 @@ func (s *scan) begin(ctx context.Context) error {
 	// before they time out.
 	opening, cancel := context.WithTimeout(ctx, max(l.Timeout, DefaultTimeout)*4/5)
 	defer cancel()
-	q, end, err := l.openSnapshot(opening)
+	q, end, err := l.openSnapshot(opening, ReadOnly)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return errNoConnection
 	}

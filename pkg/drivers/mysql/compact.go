@@ -32,32 +32,19 @@ const (
 	selectBehind = "SELECT COALESCE(MIN(seq), 9223372036854775807) FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) - INTERVAL ? SECOND"
 )
 
-func (c conn) Delete(ctx context.Context, seqs []int64) (int64, error) {
-	for in := numbers(seqs); ; {
-		freed, bytes, err := c.deleteSome(ctx, in)
-		if err != nil || bytes < deleteBytes {
-			return freed + bytes, err
-		}
+func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, more bool, err error) {
+	if err := c.QueryRow(ctx, lockKept).Scan(&freed); err != nil {
+		return 0, false, err
 	}
-}
-
-// deleteSome deletes the oldest of the listed records, until they reach deleteBytes. It returns
-// the bytes that were freed before, and now.
-func (c conn) deleteSome(ctx context.Context, in string) (freed, bytes int64, err error) {
-	var newest, records int64
-	err = c.Transaction(ctx, func() error {
-		if err := c.QueryRow(ctx, lockKept).Scan(&freed); err != nil {
-			return err
-		}
-		if err := c.QueryRow(ctx, fmt.Sprintf(selectDeleted, in), deleteBytes).Scan(&newest, &records, &bytes); err != nil || records == 0 {
-			return err
-		}
-		if err := c.Exec(ctx, fmt.Sprintf(deleteRecords, in), newest); err != nil {
-			return err
-		}
-		return c.Exec(ctx, updateKept, newest, records, bytes)
-	})
-	return freed, bytes, err
+	var newest, records, bytes int64
+	in := numbers(seqs)
+	if err := c.QueryRow(ctx, fmt.Sprintf(selectDeleted, in), deleteBytes).Scan(&newest, &records, &bytes); err != nil || records == 0 {
+		return freed, false, err
+	}
+	if err := c.Exec(ctx, fmt.Sprintf(deleteRecords, in), newest); err != nil {
+		return 0, false, err
+	}
+	return freed + bytes, bytes >= deleteBytes, c.Exec(ctx, updateKept, newest, records, bytes)
 }
 
 func (c conn) Report(ctx context.Context, seq int64, mustLast bool) (others int, err error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -15,21 +16,26 @@ import (
 // not fit is stored in the rows NAME#0000, NAME#0001 and so on, which older releases ignore.
 const (
 	historyOrigin = "(SELECT name FROM keelson_name WHERE id = 1)"
+	insertBlob    = "INSERT IGNORE INTO keelson_history SELECT ?, name, ? FROM keelson_name WHERE id = 1"
 	selectParts   = "SELECT data FROM keelson_history WHERE name > CONCAT(?, '#') AND name < CONCAT(?, '$') ORDER BY name"
 
 	// statementOverhead is more than the text of a statement without its values.
 	statementOverhead = 4096
 )
 
-var historySQL = sharedlog.HistorySQL{
+var historySQL = sqllog.HistorySQL{
 	Exists: "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = 'keelson_history'",
 	Create: "CREATE TABLE IF NOT EXISTS keelson_history (name VARBINARY(128) NOT NULL PRIMARY KEY, origin VARBINARY(64) NOT NULL, data LONGBLOB NOT NULL) ENGINE=InnoDB",
 	Clear:  "DELETE FROM keelson_history WHERE origin <> " + historyOrigin,
-	Insert: "INSERT IGNORE INTO keelson_history SELECT ?, name, ? FROM keelson_name WHERE id = 1",
 	List:   "SELECT SUBSTRING_INDEX(name, '#', 1), SUM(OCTET_LENGTH(data)) FROM keelson_history WHERE origin = " + historyOrigin + " GROUP BY 1",
+	Delete: "DELETE h FROM keelson_history h JOIN (SELECT CAST(? AS BINARY) AS name) b ON h.name >= b.name AND h.name < CONCAT(b.name, '$')",
+}
+
+var historyReadSQL = sharedlog.HistorySQL{
+	Exists: historySQL.Exists,
+	List:   historySQL.List,
 	Get:    "SELECT data FROM keelson_history WHERE name = ?",
 	Slice:  "SELECT SUBSTRING(data, ?, ?) FROM keelson_history WHERE name = ?",
-	Delete: "DELETE h FROM keelson_history h JOIN (SELECT CAST(? AS BINARY) AS name) b ON h.name >= b.name AND h.name < CONCAT(b.name, '$')",
 	Head:   "SELECT revision FROM keelson_log WHERE seq = 0",
 	Lock:   "DO GET_LOCK(CONCAT('keelson_history/', LEFT(DATABASE(), 40)), 60)",
 	Unlock: "DO RELEASE_ALL_LOCKS()",
@@ -41,11 +47,16 @@ func (l *Log) createOptional(ctx context.Context, c *sql.Conn) error {
 	return nil
 }
 
-// history splits the blobs of a sharedlog.History that exceed the server's packet limit.
-type history struct{ *sharedlog.History }
+// history joins the parts of the blobs that exceed the server's packet limit.
+type history struct {
+	*sharedlog.History
+	*sqllog.HistoryWriter
+}
+
+var _ archive.SharedBlobs = history{}
 
 func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) error) error {
-	db, err := h.Open(standby)
+	db, err := h.History.Open(standby)
 	if err != nil {
 		return err
 	}
@@ -75,46 +86,18 @@ func (h history) List(ctx context.Context) (map[string]int64, error) {
 	return nil, err
 }
 
-// Put implements archive.Blobs.
-func (h history) Put(ctx context.Context, name string, data []byte) error {
-	split := false
-	err := h.with(ctx, false, func(c *sql.Conn) error {
-		maxPacket := serverOf(c).maxPacket
-		if split = 2*len(data)+statementOverhead > maxPacket; !split {
-			return nil
-		}
-		return putParts(ctx, c, name, data, max(maxPacket/2-statementOverhead, statementOverhead))
-	})
-	if err != nil || split {
-		return err
+func (c conn) InsertBlob(ctx context.Context, name string, data []byte) error {
+	maxPacket := c.maxPacket()
+	if 2*len(data)+statementOverhead <= maxPacket {
+		return c.Exec(ctx, insertBlob, name, data)
 	}
-	return h.History.Put(ctx, name, data)
-}
-
-// putParts stores all parts or none.
-func putParts(ctx context.Context, c *sql.Conn, name string, data []byte, size int) error {
-	_, err := c.ExecContext(ctx, historySQL.Clear)
-	if isCode(err, codeNoTable) {
-		_, err = c.ExecContext(ctx, historySQL.Create)
-	}
-	if err != nil {
-		return err
-	}
-	tx, err := c.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // does nothing after a commit
-	for i, part := range slices.Collect(slices.Chunk(data, size)) {
-		result, err := tx.ExecContext(ctx, historySQL.Insert, fmt.Sprintf("%s#%04x", name, i), part)
-		if err != nil {
-			return err
-		}
-		if n, err := result.RowsAffected(); err != nil || n == 0 { // the name is already stored
+	for i, part := range slices.Collect(slices.Chunk(data, max(maxPacket/2-statementOverhead, statementOverhead))) {
+		inserted, err := c.update(ctx, insertBlob, fmt.Sprintf("%s#%04x", name, i), part)
+		if !inserted { // the name is already stored
 			return err
 		}
 	}
-	return tx.Commit()
+	return nil
 }
 
 // Get implements archive.Blobs.

@@ -51,7 +51,7 @@ func openSnapshot(ctx context.Context, url string, logger *logrus.Entry) (conn, 
 	}
 	l := newLog(set, Options{Logger: logger})
 	l.connector.selector.Replicas, l.connector.create = true, false
-	c, err := l.beginSnapshot(ctx)
+	c, err := l.beginSnapshot(ctx, sqllog.ReadOnly)
 	if err == nil {
 		var current int
 		if current, err = version(ctx, c.my); current > 0 {

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/sirupsen/logrus"
 
@@ -26,15 +25,23 @@ func (p Place) History() archive.Blobs {
 		return nil // Open says why
 	}
 	primary, anyHost := newConnector(set, nil, false), newConnector(set, nil, true)
-	return history{&sharedlog.History{
+	reader := &sharedlog.History{
 		Open: func(standby bool) (*sql.DB, error) {
 			if standby {
 				return anyHost.open(1, 1), nil
 			}
 			return primary.open(1, 1), nil
 		},
-		SQL: historySQL,
-	}}
+		SQL: historyReadSQL,
+	}
+	return history{reader, &sqllog.HistoryWriter{Open: func(context.Context) (*sqllog.Log, error) { return quietLog(set).core, nil }}}
+}
+
+// quietLog returns a log that logs nothing, and does not create the database.
+func quietLog(set *settings) *Log {
+	l := newLog(set, Options{Logger: sqllog.Quiet()})
+	l.connector.create = false
+	return l
 }
 
 // Source implements driver.Offline. The data is one state of the database.
@@ -74,11 +81,8 @@ func (p Place) judge(ctx context.Context, writer bool) sqllog.Findings {
 	if err != nil {
 		return sqllog.Findings{Refusal: err}
 	}
-	quiet := logrus.New()
-	quiet.SetOutput(io.Discard)
-	l := newLog(set, Options{Logger: logrus.NewEntry(quiet)})
-	defer func() { _ = l.Close() }() // it is open
-	l.connector.create = false
+	l := quietLog(set)
+	defer func() { _ = l.Close() }()    // it is open
 	_ = lookup.Await(ctx, set.hosts...) // errors recur below
 	ctx, cancel := context.WithTimeout(ctx, 3*connectTimeout)
 	defer cancel()

@@ -34,11 +34,11 @@ func (l *Log) withOf(ctx context.Context, db *sql.DB, fn func(*sql.Conn) error) 
 	return err
 }
 
-// beginSnapshot begins a read-only transaction that sees one state of the database. Closing
+// beginSnapshot begins a transaction that sees one state of the database. Closing
 // the connection ends it.
-func (l *Log) beginSnapshot(ctx context.Context) (conn, error) {
+func (l *Log) beginSnapshot(ctx context.Context, access sqllog.Access) (conn, error) {
 	return l.begin(ctx, setWaitTimeout(heartbeat.ReaderLimit()),
-		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+		"SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", "START TRANSACTION WITH CONSISTENT SNAPSHOT, "+string(access))
 }
 
 // begin opens a connection outside the pool and runs statements on it.
@@ -61,8 +61,8 @@ func (p pool) With(ctx context.Context, fn func(sqllog.Conn) error) error {
 	return p.l.withOf(ctx, p.l.pool, func(c *sql.Conn) error { return fn(conn{c, p.l}) })
 }
 
-func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) {
-	c, err := p.l.beginSnapshot(ctx)
+func (p pool) OpenSnapshot(ctx context.Context, access sqllog.Access) (sqllog.Querier, func(), error) {
+	c, err := p.l.beginSnapshot(ctx, access)
 	return c, c.close, err
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// deleteBytes limits a statement, whose time grows with the size of the values. One that
+	// deleteBytes limits a transaction, whose time grows with the size of the values. One that
 	// exceeds a timeout would be rolled back on every attempt.
 	deleteBytes = 8 << 20
 
@@ -53,24 +53,24 @@ const (
 	reportRequest = "report"
 )
 
-func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, err error) {
-	var parts [][]int64
+func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, more bool, err error) {
+	var part []int64
 	var seq, size, total int64
 	if err := c.Each(ctx, selectSizes, []any{seqs}, []any{&seq, &size}, func() error {
-		if total += size; parts == nil || total > deleteBytes {
-			parts, total = append(parts, nil), size
+		total += size
+		more = part != nil && total > deleteBytes
+		if !more {
+			part = append(part, seq)
 		}
-		parts[len(parts)-1] = append(parts[len(parts)-1], seq)
 		return nil
-	}); err != nil {
-		return 0, err
+	}); err != nil || part == nil {
+		return 0, false, err
 	}
-	for _, part := range parts {
-		if err := c.QueryRow(ctx, deleteRecords, part, int64(sqllog.RowOverhead)).Scan(&freed); err != nil && !errors.Is(err, pgx.ErrNoRows) {
-			return 0, err
-		}
+	err = c.QueryRow(ctx, deleteRecords, part, int64(sqllog.RowOverhead)).Scan(&freed)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return 0, more, nil
 	}
-	return freed, nil
+	return freed, more, err
 }
 
 func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {

@@ -54,13 +54,13 @@ func (p pool) With(ctx context.Context, fn func(sqllog.Conn) error) error {
 	return p.l.with(ctx, func(c *pgx.Conn) error { return fn(conn{c, p.l}) })
 }
 
-func (p pool) OpenSnapshot(ctx context.Context) (sqllog.Querier, func(), error) {
+func (p pool) OpenSnapshot(ctx context.Context, access sqllog.Access) (sqllog.Querier, func(), error) {
 	pooled, err := p.l.pool.Acquire(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	c := pooled.Hijack()
-	if err = p.l.beginSnapshot(ctx, c); err != nil {
+	if err = p.l.beginSnapshot(ctx, c, access); err != nil {
 		disconnect(c)
 		return nil, nil, err
 	}

@@ -103,7 +103,7 @@ func CheckImport(ctx context.Context, opt ImportOptions) error {
 	}
 	c, err := set.connect(ctx)
 	if err == nil {
-		err = pgx.BeginTxFunc(ctx, c, snapshotTx(""), func(pgx.Tx) error {
+		err = pgx.BeginTxFunc(ctx, c, snapshotTx(sqllog.ReadOnly, ""), func(pgx.Tx) error {
 			if err := set.monitor.Latest().Refusal; err != nil {
 				return err
 			}

@@ -76,7 +76,7 @@ func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector,
 }
 
 func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, err error) {
-	err = l.beginSnapshot(ctx, c)
+	err = l.beginSnapshot(ctx, c, sqllog.ReadOnly)
 	if err == nil {
 		err = l.checkKine(ctx, c, false)
 	}

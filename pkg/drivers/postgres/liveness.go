@@ -27,13 +27,14 @@ func writeTx() pgx.TxOptions {
 }
 
 // snapshotTx sees one state of the database, and may take arbitrarily long. lock runs first.
-func snapshotTx(lock string) pgx.TxOptions {
-	return pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; " + lock + setPatience(heartbeat.ReaderLimit())}
+func snapshotTx(access sqllog.Access, lock string) pgx.TxOptions {
+	begin := "BEGIN ISOLATION LEVEL REPEATABLE READ, " + string(access) + "; "
+	return pgx.TxOptions{BeginQuery: begin + lock + setPatience(heartbeat.ReaderLimit())}
 }
 
 // beginSnapshot begins a snapshotTx. A table that is rewritten after the snapshot, as by SET
 // LOGGED, looks empty. So the locks come before the first SELECT, which takes the snapshot.
-func (l *Log) beginSnapshot(ctx context.Context, c *pgx.Conn) error {
+func (l *Log) beginSnapshot(ctx context.Context, c *pgx.Conn, access sqllog.Access) error {
 	var lock string
 	if !isCockroach(c) {
 		query := `SELECT coalesce('SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = 0; LOCK ' ||
@@ -44,7 +45,7 @@ func (l *Log) beginSnapshot(ctx context.Context, c *pgx.Conn) error {
 		}
 		lock += setIndexOnly + "; "
 	}
-	_, err := c.BeginTx(ctx, snapshotTx(lock))
+	_, err := c.BeginTx(ctx, snapshotTx(access, lock))
 	return err
 }
 

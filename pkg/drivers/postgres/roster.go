@@ -8,6 +8,9 @@ import (
 const (
 	selectStatusTable = "SELECT CASE WHEN to_regclass('keelson.status') IS NULL THEN 0 ELSE 1 END"
 	createStatusTable = "CREATE TABLE IF NOT EXISTS keelson.status (instance text PRIMARY KEY, facts bytea NOT NULL, at timestamptz NOT NULL)"
+
+	putStatus = `INSERT INTO keelson.status VALUES ($1, $2, now())
+		ON CONFLICT (instance) DO UPDATE SET facts = excluded.facts, at = excluded.at RETURNING `
 )
 
 var rosterSQL = sqllog.RosterSQL{
@@ -16,8 +19,7 @@ var rosterSQL = sqllog.RosterSQL{
 	Facts:  "SELECT instance, facts FROM keelson.status",
 	Notes:  "SELECT facts FROM keelson.status WHERE instance LIKE $1 AND instance <> $2 AND abs(extract(epoch FROM now() - at)) < $3::float8",
 	Create: impatient + createStatusTable,
-	Put: `INSERT INTO keelson.status VALUES ($1, $2, now())
-		ON CONFLICT (instance) DO UPDATE SET facts = excluded.facts, at = excluded.at RETURNING ` + unawaited,
+	Put:    putStatus + unawaited,
 	// Naming all columns makes it fail on another program's table of this name.
 	Prune: "DELETE FROM keelson.status WHERE at < now() - interval '1 hour' RETURNING instance, facts IS NULL, " + unawaited,
 }

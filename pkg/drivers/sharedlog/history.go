@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"math"
 	"time"
 
@@ -12,9 +11,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/archive"
 )
 
-// History keeps the history of a database in a table there, for all servers. The first
-// segment creates the table if the driver has not. Changes are rare, so each opens a connection.
-// The reads of a question share one: see sharedConn.
+// History reads the history of a database, which a table there keeps for all servers. The reads of a question share
+// a connection: see sharedConn. Package sqllog changes the history.
 //
 // Segments belong to the name of the data, which each import changes.
 type History struct {
@@ -30,12 +28,8 @@ type History struct {
 // HistorySQL are the statements of a History.
 type HistorySQL struct {
 	Exists string // 1 if there is the table, else 0
-	Create string
-	Clear  string // removes segments of other data
-	Insert string // of a name, and what is in it
 	List   string // the names and sizes
 	Get    string // what is in a name
-	Delete string // a name
 	Head   string // the newest revision of the data
 	Lock   string // waits until no other server has the lock, in a transaction
 	Unlock string // gives the lock back; empty if the end of the transaction does
@@ -49,8 +43,6 @@ type HistorySQL struct {
 	// Slices, if set, is Slice for three arrays. It returns a row for each part, in order, with NULL if the name is gone.
 	Slices string
 }
-
-var _ archive.SharedBlobs = (*History)(nil)
 
 // lockTimeout is how long a server waits while another one keeps what a compaction frees.
 const lockTimeout = time.Minute
@@ -79,25 +71,6 @@ func (h *History) exists(ctx context.Context, db *sql.DB) (is bool, err error) {
 	var n int
 	err = db.QueryRowContext(ctx, h.SQL.Exists).Scan(&n)
 	return n > 0, err
-}
-
-// Put implements archive.Blobs.
-func (h *History) Put(ctx context.Context, name string, data []byte) error {
-	return h.with(false, func(db *sql.DB) error {
-		there, err := h.exists(ctx, db)
-		if err == nil && !there {
-			if _, err = db.ExecContext(ctx, h.SQL.Create); err != nil {
-				return fmt.Errorf("cannot create the history's table: start keelson once as a user who may create tables, then grant the rights again: %w", err)
-			}
-		}
-		if err == nil {
-			_, err = db.ExecContext(ctx, h.SQL.Clear)
-		}
-		if err == nil {
-			_, err = db.ExecContext(ctx, h.SQL.Insert, name, data)
-		}
-		return err
-	})
 }
 
 // List implements archive.Blobs.
@@ -137,24 +110,6 @@ func (h *History) Get(ctx context.Context, name string) (data []byte, err error)
 		return err
 	})
 	return data, err
-}
-
-// Delete implements archive.Blobs. It also removes the segments of other data, which List omits.
-func (h *History) Delete(ctx context.Context, names ...string) error {
-	return h.with(false, func(db *sql.DB) error {
-		if there, err := h.exists(ctx, db); err != nil || !there {
-			return err
-		}
-		if _, err := db.ExecContext(ctx, h.SQL.Clear); err != nil {
-			return err
-		}
-		for _, name := range names {
-			if _, err := db.ExecContext(ctx, h.SQL.Delete, name); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 // Revision returns the newest revision that any server has written, or may have without SQL.Head.
