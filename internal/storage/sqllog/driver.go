@@ -53,7 +53,7 @@ type SQL struct {
 	Instances     string // seconds -> number of reports within that time of now
 	Expired       string // -> lease
 	TimeLeft      string // lease, the same lease -> seconds or NULL, whether the lessor has stored a deadline or an expiry
-	Term          string // instance -> the lessor's term, or 0; no row unless the instance had the role last
+	HadLessor     string // instance -> whether it had the lessor's role last
 	Behind        string // instance, seconds -> lowest seq in the others' reports since then
 	DeleteFuture  string // instance, seconds; deletes the others' reports dated further ahead
 	ClusterID     string // -> the ID; empty if not set yet, NULL if an old release made the tables
@@ -226,8 +226,9 @@ type Writer interface {
 
 // Leases reads and writes the lease tables; see lease.Notes.
 type Leases interface {
-	// Claim takes (first) or keeps the lessor row. Taking it deletes the deadlines and counts a term: see term.go.
-	Claim(ctx context.Context, first bool) (held bool, err error)
+	// Claim keeps the lessor row, or takes it if term is not 0. Taking it deletes the deadlines, and replaces the previous
+	// term, which is 0 if there is none: see term.go.
+	Claim(ctx context.Context, term int64) (held bool, previous int64, err error)
 	// Renew durably extends the leases that have not expired, and returns those.
 	Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error)
 	// Expire durably expires the leases that nobody has renewed, and returns the time left

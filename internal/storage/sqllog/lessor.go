@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -56,14 +57,20 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 func (l *Log) Claim(ctx context.Context, first bool) (held bool, err error) {
 	defer l.lockPeriodic()()
 	defer l.watchLocks()()
+	var term, previous int64
+	if first {
+		term = newTerm()
+	}
 	err = l.Pool.With(ctx, func(c Conn) (err error) {
-		if held, err = c.Claim(ctx, first); held || err != nil || !first {
+		if held, previous, err = c.Claim(ctx, term); held || err != nil || !first {
 			return err
 		}
 		return l.checkLessorRow(ctx, c)
 	})
 	if err != nil {
 		l.suspectLocks()
+	} else if held && first {
+		l.term.Store(&deadlines.Term{Number: uint64(term), Previous: uint64(previous)})
 	}
 	return held && err == nil, err
 }

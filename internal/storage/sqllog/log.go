@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -69,7 +70,7 @@ type Log struct {
 
 	values    *sharedlog.Values
 	heads     sharedlog.Calls[Head]
-	terms     sharedlog.Calls[heldTerm]
+	confirms  sharedlog.Calls[bool]
 	renewals  sharedlog.Calls[sharedlog.Renewals]
 	size      sharedlog.Size
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
@@ -81,8 +82,9 @@ type Log struct {
 	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
 
-	resigning  atomic.Bool               // see duty.Role
-	standsBack atomic.Pointer[time.Time] // until then
+	term       atomic.Pointer[deadlines.Term] // nil before the first
+	resigning  atomic.Bool                    // see duty.Role
+	standsBack atomic.Pointer[time.Time]      // until then
 
 	refused     atomic.Pointer[refusedConnection]
 	retried     atomic.Pointer[failedAttempt] // the latest one

@@ -1,51 +1,38 @@
 package sqllog
 
 import (
+	"cmp"
 	"context"
-	"database/sql"
-	"errors"
+	"math/rand/v2"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/lessor/deadlines"
 )
 
-// The time of the renewal of lease 0, in milliseconds, is the number of the lessor's term. Each claim that takes the role
-// subtracts one. Older releases delete all renewals when they take it, and so does a claim after the database's clock has
-// gone back. The count then starts again from the clock, so the next term follows no known one.
+// The time of the renewal of lease 0, in milliseconds, is the number of the lessor's term. Each claim that takes the role reads the
+// previous number, and stores a random one. A count would repeat itself after a failover has lost a claim. There is no previous
+// term if the renewals were deleted: by a claim after the database's clock has gone back, or by a server that writes no checkpoints.
+
+// newTerm returns a time between the years 2100 and 2200, so that the renewal is never pruned.
+func newTerm() int64 {
+	first, last := time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli()
+	return first + rand.Int64N(last-first)
+}
 
 var _ deadlines.Keeper = roster{}
 
-// heldTerm is a result of SQL.Term.
-type heldTerm struct {
-	number int64
-	held   bool
+// Term returns the term of the latest claim that has taken the role.
+func (r roster) Term(context.Context) (deadlines.Term, error) {
+	return *cmp.Or(r.log.term.Load(), new(deadlines.Term)), nil
 }
 
-// term shares its query with concurrent calls.
-func (l *Log) term(ctx context.Context) (heldTerm, error) {
-	if err := l.Ready(ctx); err != nil {
-		return heldTerm{}, err
-	}
-	return l.terms.Join(ctx, l.Life, func(*heldTerm) {}, func(t *heldTerm) error {
-		return l.try(context.Background(), func(ctx context.Context, c Conn) error {
-			err := c.QueryRow(ctx, l.SQL.Term, l.Instance).Scan(&t.number)
-			if errors.Is(err, sql.ErrNoRows) {
-				return nil
-			}
-			t.held = err == nil
-			return err
-		})
-	})
-}
-
-func (r roster) Term(ctx context.Context) (deadlines.Term, error) {
-	t, err := r.log.term(ctx)
-	if err != nil || t.number == 0 {
-		return deadlines.Term{}, err
-	}
-	return deadlines.Term{Number: uint64(t.number), Previous: uint64(t.number + 1)}, nil
-}
-
+// Confirm shares its query with concurrent calls.
 func (r roster) Confirm(ctx context.Context) (bool, error) {
-	t, err := r.log.term(ctx)
-	return t.held, err
+	l := r.log
+	if err := l.Ready(ctx); err != nil {
+		return false, err
+	}
+	return l.confirms.Join(ctx, l.Life, func(*bool) {}, func(held *bool) error {
+		return l.QueryRow(context.Background(), l.SQL.HadLessor, l.Instance).Scan(held)
+	})
 }

@@ -108,3 +108,27 @@ func TestTerms(t *testing.T) {
 		})
 	}
 }
+
+// TestLostClaim: the next lessor must not repeat a term whose claim a failover has taken back. It would pass on that lessor's checkpoint
+// as its own, with the ages of leases that it has renewed.
+func TestLostClaim(t *testing.T) {
+	eachDatabase(t, func(t *testing.T, d database) {
+		term := func() (term deadlines.Term) {
+			l := d.lessor(t)
+			l.during(t, func() {
+				var err error
+				term, err = l.Term(t.Context())
+				testaid.Must(t, err)
+			})
+			return term
+		}
+		renewal, saved := d.table("renewal"), d.table("saved")
+		first := term()
+		d.exec(t, "CREATE TABLE "+saved+" AS SELECT * FROM "+renewal)
+		lost := term()
+		d.exec(t, "DELETE FROM "+renewal, "INSERT INTO "+renewal+" SELECT * FROM "+saved)
+		if next := term(); next.Number == lost.Number || next.Previous != first.Number {
+			t.Errorf("%+v follows %+v, after %+v was lost", next, first, lost)
+		}
+	})
+}

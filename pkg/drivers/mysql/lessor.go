@@ -35,12 +35,12 @@ const (
 	clearRenewals  = "DELETE FROM keelson_renewal WHERE NOT expired AND (? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR)"
 	clearDeadlines = "DELETE FROM keelson_deadline WHERE ? OR until < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"
 
-	countTerm = insertRenewals + "(0, UTC_TIMESTAMP(3) + INTERVAL 100 YEAR, FALSE)" +
-		" ON DUPLICATE KEY UPDATE until = until - INTERVAL 1000 MICROSECOND"
-	selectTerm = "SELECT COALESCE((SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', until) DIV 1000 FROM keelson_renewal WHERE lease = 0), 0)" +
-		" FROM keelson_lessor WHERE id = 1 AND holder = ?"
+	selectTerm = "SELECT COALESCE((SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', until) DIV 1000 FROM keelson_renewal WHERE lease = 0), 0)"
+	setTerm    = insertRenewals + "(0, TIMESTAMP '1970-01-01 00:00:00' + INTERVAL ? * 1000 MICROSECOND, FALSE)" +
+		" ON DUPLICATE KEY UPDATE until = VALUES(until)"
 
-	selectTaken = "SELECT " + claimRuns + " FROM keelson_lessor WHERE id = 1"
+	selectHadLessor = "SELECT COUNT(*) > 0 FROM keelson_lessor WHERE id = 1 AND holder = ?"
+	selectTaken     = "SELECT " + claimRuns + " FROM keelson_lessor WHERE id = 1"
 
 	// releaseLessor leaves a free row alone, because its time tells the next claim about the database's clock.
 	releaseLessor = "UPDATE keelson_lessor SET until = UTC_TIMESTAMP(6) WHERE id = 1 AND holder = ? AND " + claimRuns
@@ -73,7 +73,8 @@ const (
 	claimSeconds = int(sharedlog.ClaimTerm / time.Second)
 )
 
-func (c conn) Claim(ctx context.Context, first bool) (held bool, err error) {
+func (c conn) Claim(ctx context.Context, term int64) (held bool, previous int64, err error) {
+	first := term != 0
 	err = c.Transaction(ctx, func() (err error) {
 		var ahead bool
 		if first {
@@ -90,9 +91,12 @@ func (c conn) Claim(ctx context.Context, first bool) (held bool, err error) {
 		if err := c.Exec(ctx, clearDeadlines, first); err != nil || !first {
 			return err
 		}
-		return c.Exec(ctx, countTerm)
+		if err := c.QueryRow(ctx, selectTerm).Scan(&previous); err != nil {
+			return err
+		}
+		return c.Exec(ctx, setTerm, term)
 	})
-	return held, err
+	return held, previous, err
 }
 
 // takeLessor takes the row if it is free. ahead is set if the time in it came from another clock.

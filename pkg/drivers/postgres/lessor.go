@@ -15,7 +15,7 @@ import (
 // was renewed, or that it has expired, whichever came first.
 
 const (
-	// claimLessor takes ($3) or keeps the row; see sqllog.Leases. Expired leases always stay,
+	// claimLessor takes ($3, with the term $5) or keeps the row; see sqllog.Leases. Expired leases always stay,
 	// since their revoke may be in flight. Otherwise it deletes the remains of leases that
 	// clients have revoked.
 	//
@@ -27,21 +27,20 @@ const (
 			FROM (SELECT until >= now() + $4 * interval '1 second' AS ahead FROM keelson.lessor WHERE id = 1) was
 			WHERE id = 1 AND CASE WHEN l.until > now() AND l.until < now() + $4 * interval '1 second' THEN holder = $1 ELSE $3 END
 			RETURNING ahead
-		), counted AS (
+		), termed AS (
 			INSERT INTO keelson.renewal (lease, until, expired)
-			SELECT 0, date_trunc('milliseconds', now()) + interval '100 years', false FROM claimed WHERE $3
-			ON CONFLICT (lease) DO UPDATE SET until =
-				CASE WHEN (SELECT ahead FROM claimed) THEN excluded.until ELSE renewal.until - interval '1 millisecond' END
+			SELECT 0, 'epoch'::timestamptz + $5::bigint * interval '1 millisecond', false FROM claimed WHERE $3
+			ON CONFLICT (lease) DO UPDATE SET until = excluded.until
 		), cleared AS (
 			DELETE FROM keelson.renewal USING claimed
 			WHERE lease <> 0 AND NOT expired AND (ahead OR until < now() - interval '1 hour')
 		), past AS (
 			DELETE FROM keelson.deadline USING claimed WHERE $3 OR until < now() - interval '1 hour'
 		)
-		SELECT count(*), ` + unawaited + ` FROM claimed`
+		SELECT count(*), coalesce(min((SELECT round(extract(epoch FROM until) * 1000)::bigint FROM keelson.renewal
+			WHERE lease = 0 AND NOT ahead)), 0), ` + unawaited + ` FROM claimed`
 
-	selectTerm = `SELECT coalesce((SELECT round(extract(epoch FROM until) * 1000)::bigint FROM keelson.renewal WHERE lease = 0), 0)
-		FROM keelson.lessor WHERE id = 1 AND holder = $1`
+	selectHadLessor = "SELECT count(*) > 0 FROM keelson.lessor WHERE id = 1 AND holder = $1"
 
 	// claimRuns says whether an instance holds the row. The 20 s are sqllog.MaxClaim.
 	claimRuns = "until > now() AND until < now() + interval '20 seconds'"
@@ -87,10 +86,11 @@ const (
 		DELETE FROM keelson.renewal WHERE lease = ANY($1)`
 )
 
-func (c conn) Claim(ctx context.Context, first bool) (bool, error) {
+func (c conn) Claim(ctx context.Context, term int64) (held bool, previous int64, err error) {
 	var claimed int
-	err := c.QueryRow(ctx, claimLessor, c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), first, sqllog.MaxClaim.Seconds()).Scan(&claimed, nil)
-	return claimed > 0, err
+	args := []any{c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), term != 0, sqllog.MaxClaim.Seconds(), term}
+	err = c.QueryRow(ctx, claimLessor, args...).Scan(&claimed, &previous, nil)
+	return claimed > 0, previous, err
 }
 
 func (c conn) Renew(ctx context.Context, ids, seconds []int64) (map[int64]bool, error) {
