@@ -118,6 +118,12 @@ func (s sharedLeases) LeaseLeft(ctx context.Context, id int64) (time.Duration, b
 	return left, noted, unavailable(ctx, err)
 }
 
+// RenewalLeft implements lease.Notes.
+func (s sharedLeases) RenewalLeft(ctx context.Context, id int64) (time.Duration, error) {
+	left, err := s.Notes.RenewalLeft(ctx, id)
+	return left, unavailable(ctx, err)
+}
+
 // unavailable prepares an error of the database for clients, which should try another server.
 func unavailable(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil {

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"errors"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -40,6 +41,47 @@ func TestReusedLeaseID(t *testing.T) {
 			testaid.Must(t, db.QueryRowContext(t.Context(), query).Scan(&stale))
 			if stale > 0 {
 				t.Errorf("%d new leases have the notes of earlier ones", stale)
+			}
+		})
+	}
+}
+
+// TestRenewedTTL: every instance shows a renewal at once, whichever instance has received it.
+func TestRenewedTTL(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]func(*testing.T) *sqlStore{"postgres": postgresStore, "mysql": mysqlStore} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const ttl = 600
+			s, ctx := open(t), testaid.Context(t)
+			var clients []*clientv3.Client
+			var leases []clientv3.LeaseID // each is renewed through the client with its index
+			for range 3 {
+				server, _ := start(t, s.cfg)
+				clients = append(clients, clientOf(t, server))
+				granted, err := clients[0].Grant(ctx, ttl)
+				testaid.Must(t, err)
+				leases = append(leases, granted.ID)
+			}
+			left := func(c *clientv3.Client, id clientv3.LeaseID) int64 {
+				resp, err := c.TimeToLive(ctx, id)
+				testaid.Must(t, err)
+				return resp.TTL
+			}
+			for _, c := range clients {
+				for _, id := range leases {
+					testaid.Eventually(t, "the TTL runs down", func() bool { return left(c, id) < ttl-3 })
+				}
+			}
+			for through, id := range leases {
+				began := time.Now()
+				_, err := clients[through].KeepAliveOnce(ctx, id)
+				testaid.Must(t, err)
+				for i, c := range clients {
+					if got := left(c, id); got < ttl-1-int64(time.Since(began).Seconds()) || got > ttl {
+						t.Errorf("instance %d shows %d s after a renewal through instance %d", i, got, through)
+					}
+				}
 			}
 		})
 	}

@@ -117,6 +117,8 @@ type Lessor struct {
 	wake chan struct{}
 	// unlisting has one slot: a renewal waits for a checkpoint.
 	unlisting chan struct{}
+	// noting has one slot: a renewal waits for a note.
+	noting chan struct{}
 
 	mu       sync.Mutex
 	granted  chan struct{}    // mu; closed by the next Granted
@@ -129,6 +131,9 @@ type Lessor struct {
 	expired  backlog          // mu; to be revoked next; some may be revoked already
 	unnoted  map[int64]*entry // mu; other lessors do not know their deadlines; nil unless shared and primary
 	stats    Stats            // mu
+
+	noted      chan struct{} // mu; closed when the next note has ended; nil if no renewal waits for it
+	noteFailed bool          // mu; the last note has failed, so renewals do not wait for the next
 }
 
 // entry is a lease. All fields but the first five are the lessor's mu.
@@ -173,6 +178,7 @@ func New(revoke func(ctx context.Context, id int64) error, opt Options) *Lessor 
 		shared:    opt.Shared,
 		keeper:    opt.Keeper,
 		unlisting: make(chan struct{}, 1),
+		noting:    make(chan struct{}, 1),
 		expired:   backlog{keys: keys},
 		revoke:    revoke,
 		wake:      make(chan struct{}, 1),
@@ -225,14 +231,19 @@ func (l *Lessor) Remaining(id int64) (Lease, bool) {
 	return l.view(e, l.clock.Now()), true
 }
 
-// TimeToLive returns a lease with the time it has left, if it exists. A lessor
-// that is not the primary one asks what the others have noted; until they
-// have, it goes by the last checkpoint.
+// TimeToLive returns a lease with the time it has left, if it exists. The primary
+// lessor adds the renewals that the others have received. Any other lessor asks what
+// has been noted; until there is a note, it goes by the last checkpoint.
 func (l *Lessor) TimeToLive(ctx context.Context, id int64) (Lease, bool, error) {
 	primary := l.awaitPromotion(ctx)
 	lease, ok := l.Remaining(id)
-	if primary || l.shared == nil || !ok {
+	if l.shared == nil || !ok {
 		return lease, ok, nil
+	}
+	if primary {
+		left, err := l.shared.RenewalLeft(ctx, id)
+		lease.Remaining = max(lease.Remaining, left) // it expires by the later of the two
+		return lease, true, err
 	}
 	left, noted, err := l.shared.LeaseLeft(ctx, id)
 	if noted { // maybe of an older lease with that id

@@ -50,6 +50,7 @@ func (l *Lessor) renew(ctx context.Context, id int64) (ttl int64, confirmed bool
 		primary, demoted := l.primary, l.demoted
 		inTime := primary && ok && l.clock.Now() < e.deadline
 		var unlisted *round
+		var noted <-chan struct{}
 		switch {
 		case !primary && l.shared == nil:
 			l.mu.Unlock()
@@ -60,7 +61,7 @@ func (l *Lessor) renew(ctx context.Context, id int64) (ttl int64, confirmed bool
 		case inTime:
 			l.setDeadline(e, ttlOf(e))
 			l.stats.Renewed++
-			unlisted = l.unlist(e)
+			unlisted, noted = l.unlist(e), l.requestNote()
 		}
 		l.mu.Unlock()
 
@@ -68,6 +69,7 @@ func (l *Lessor) renew(ctx context.Context, id int64) (ttl int64, confirmed bool
 			if primary, err = l.confirm(ctx, unlisted, demoted); err != nil {
 				return 0, false, err
 			}
+			l.awaitNote(ctx, noted)
 		}
 		switch {
 		case inTime && primary && !e.isRevoked():

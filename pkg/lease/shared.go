@@ -42,38 +42,98 @@ type Notes interface {
 	// noted it. A renewal sets no limit until the primary lessor has noted a time.
 	LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error)
 
+	// RenewalLeft returns the time that is left of the last RenewLease of a lease, or 0.
+	RenewalLeft(ctx context.Context, id int64) (time.Duration, error)
+
+	// Alone reports whether no other lessor has been seen lately. It does no I/O.
+	Alone() bool
+
 	// ForgetLeases drops the notes on leases that are revoked.
 	ForgetLeases(ctx context.Context, ids []int64) error
 }
 
-// noteInterval is how often changed deadlines are shared with other lessors.
-const noteInterval = 2 * time.Second
+const (
+	// noteInterval is how often changed deadlines are shared with other lessors, unless a renewal asks for it.
+	noteInterval = 2 * time.Second
+	// maxNoteWait is how long a renewal waits for its note. The renewal is valid without it.
+	maxNoteWait = 250 * time.Millisecond
+)
 
 // noteDeadlines notes the deadlines for other lessors to show, until ctx ends. No lessor inherits them.
 func (l *Lessor) noteDeadlines(ctx context.Context) {
-	for l.sleep(ctx, noteInterval, nil) {
-		left := l.takeUnnoted()
-		if len(left) == 0 {
-			continue
+	for failing := false; l.sleep(ctx, noteInterval, l.noting); {
+		left, noted := l.takeUnnoted()
+		var err error
+		if len(left) > 0 {
+			err = l.shared.NoteLeases(ctx, left)
 		}
-		err := l.shared.NoteLeases(ctx, left)
-		jobs.Report(ctx, jobs.LeaseDeadlines, err)
-		if err != nil && ctx.Err() == nil {
+		if len(left) > 0 || failing { // a failure also clears when there is nothing left to note
+			jobs.Report(ctx, jobs.LeaseDeadlines, err)
+		}
+		if err != nil && !failing && ctx.Err() == nil {
 			l.log.WithError(err).Warnf("cannot publish the remaining TTL of %d leases to other instances", len(left))
+		}
+		failing = err != nil
+		l.finishNote(left, failing)
+		if noted != nil {
+			close(noted)
 		}
 	}
 }
 
-// takeUnnoted returns the remaining time of the leases whose deadline has changed.
-func (l *Lessor) takeUnnoted() map[int64]time.Duration {
+// takeUnnoted returns the remaining time of the leases whose deadline has changed, and the channel on which their
+// renewals wait, or nil. A lessor that is alone keeps them until another one starts.
+func (l *Lessor) takeUnnoted() (left map[int64]time.Duration, noted chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	noted, l.noted = l.noted, nil
+	if len(l.unnoted) == 0 || l.shared.Alone() {
+		return nil, noted
+	}
 	left, now := make(map[int64]time.Duration, len(l.unnoted)), l.clock.Now()
 	for id, e := range l.unnoted {
 		left[id] = max(0, e.deadline-now)
 	}
 	l.unnoted = make(map[int64]*entry)
-	return left
+	return left, noted
+}
+
+// finishNote keeps the leases of a failed note for the next attempt.
+func (l *Lessor) finishNote(left map[int64]time.Duration, failed bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.noteFailed = failed
+	if !failed {
+		return
+	}
+	for id := range left {
+		if e, ok := l.leases[id]; ok {
+			l.unnoted[id] = e
+		}
+	}
+}
+
+// requestNote starts a note at once, and returns a channel that is closed when it has ended. It returns nil if
+// there is nothing to wait for. mu is held and l is primary.
+func (l *Lessor) requestNote() <-chan struct{} {
+	if l.shared == nil || l.noteFailed || l.shared.Alone() {
+		return nil
+	}
+	if l.noted == nil {
+		l.noted = make(chan struct{})
+	}
+	select {
+	case l.noting <- struct{}{}:
+	default:
+	}
+	return l.noted
+}
+
+// awaitNote waits for the result of requestNote, so that other lessors show a renewal once it is acknowledged.
+func (l *Lessor) awaitNote(ctx context.Context, noted <-chan struct{}) {
+	if noted != nil {
+		l.sleep(ctx, maxNoteWait, noted)
+	}
 }
 
 const maxLookups = 1000

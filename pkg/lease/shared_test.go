@@ -23,6 +23,8 @@ type meeting struct {
 	noted   map[int64]time.Time // mu; deadlines
 	revoked []int64             // mu; in order
 	fail    error               // mu; of ExpireLeases
+	alone   bool                // mu
+	onNote  func() error        // mu; precedes NoteLeases, and may be nil
 }
 
 // newMeeting returns two lessors of the same leases.
@@ -98,6 +100,13 @@ func (m *meeting) ExpiredLeases(context.Context) ([]int64, error) {
 }
 
 func (m *meeting) NoteLeases(_ context.Context, left map[int64]time.Duration) error {
+	var onNote func() error
+	m.set(func() { onNote = m.onNote })
+	if onNote != nil {
+		if err := onNote(); err != nil {
+			return err
+		}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, d := range left {
@@ -111,6 +120,18 @@ func (m *meeting) LeaseLeft(_ context.Context, id int64) (time.Duration, bool, e
 	defer m.mu.Unlock()
 	until, ok := m.noted[id]
 	return time.Until(until), ok, nil
+}
+
+func (m *meeting) RenewalLeft(_ context.Context, id int64) (time.Duration, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return max(0, time.Until(m.until[id])), nil
+}
+
+func (m *meeting) Alone() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.alone
 }
 
 func (m *meeting) ForgetLeases(_ context.Context, ids []int64) error {
@@ -296,8 +317,7 @@ func TestSharedInherit(t *testing.T) {
 	})
 }
 
-// TestSharedTimeToLive: a lessor that is not the primary one shows what that
-// one knows, a little later.
+// TestSharedTimeToLive: each lessor shows the renewals that the other one has received.
 func TestSharedTimeToLive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, primary, other := newMeeting()
@@ -323,14 +343,52 @@ func TestSharedTimeToLive(t *testing.T) {
 		if _, err := primary.Renew(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		pass(noteInterval)
-		if got := left(other); got != 58*time.Second {
-			t.Errorf("%v left after a renewal, want 58 s", got)
+		if got := left(other); got != time.Minute {
+			t.Errorf("%v left after a renewal by the primary lessor", got)
+		}
+		pass(10 * time.Second)
+		if _, err := other.Renew(t.Context(), 1); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		if got := left(primary); got != 59*time.Second {
+			t.Errorf("%v left 1 s after a renewal by the other lessor", got)
 		}
 		if _, ok, err := other.TimeToLive(t.Context(), 2); ok || err != nil {
 			t.Errorf("TimeToLive of an unknown lease: %v, %v", ok, err)
 		}
 	})
+}
+
+// TestLateNote: a renewal does not depend on its note, which follows once it can be stored and has a reader.
+func TestLateNote(t *testing.T) {
+	for name, c := range map[string]struct {
+		alone  bool
+		onNote func() error
+		wait   time.Duration
+	}{
+		"alone":   {alone: true, onNote: func() error { panic("a note without a reader") }},
+		"failing": {onNote: func() error { return errors.New("read-only") }},
+		"slow":    {onNote: func() error { time.Sleep(time.Second); return nil }, wait: maxNoteWait},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, primary, other := newMeeting()
+			defer run(t, primary)()
+			m.grant(1, 60)
+			pass(30 * time.Second)
+			m.set(func() { m.alone, m.onNote = c.alone, c.onNote })
+			began := time.Now()
+			if _, err := primary.Renew(t.Context(), 1); err != nil || time.Since(began) != c.wait {
+				t.Errorf("%s: Renew: %v after %v, want %v", name, err, time.Since(began), c.wait)
+			}
+			pass(2 * noteInterval)
+			m.set(func() { m.alone, m.onNote = false, nil })
+			pass(noteInterval)
+			if got, _, err := other.TimeToLive(t.Context(), 1); err != nil || got.Remaining < 50*time.Second {
+				t.Errorf("%s: TimeToLive: %+v, %v", name, got, err)
+			}
+		})
+	}
 }
 
 // distant is a meeting whose lookups take a round trip.

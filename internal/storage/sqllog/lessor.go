@@ -181,3 +181,16 @@ func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, note
 	}
 	return sharedlog.Left(*seconds), true, nil
 }
+
+// RenewalLeft implements lease.Notes.
+func (l *Log) RenewalLeft(ctx context.Context, id int64) (time.Duration, error) {
+	const noLease = int64(0) // has no deadline, so only the renewal counts
+	var seconds *float64
+	if err := l.QueryRow(ctx, l.SQL.TimeLeft, id, noLease).Scan(&seconds, new(bool)); err != nil || seconds == nil {
+		return 0, err
+	}
+	return sharedlog.Left(*seconds), nil
+}
+
+// Alone implements lease.Notes.
+func (l *Log) Alone() bool { return !l.Others.Load() }

@@ -53,6 +53,8 @@ type Operations interface {
 	ForgetLeases(ctx context.Context, ids []int64) error
 	NoteLeases(ctx context.Context, left map[int64]time.Duration) error
 	LeaseLeft(ctx context.Context, id int64) (left time.Duration, noted bool, err error)
+	RenewalLeft(ctx context.Context, id int64) (time.Duration, error)
+	Alone() bool
 }
 
 // Log is one instance's view of a shared log.

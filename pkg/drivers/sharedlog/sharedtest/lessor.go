@@ -132,6 +132,11 @@ func (s *Suite[L]) notes(t *testing.T) {
 		t.Fatalf("RenewLease: %v, %v", ok, err)
 	}
 	check(1, 59*time.Minute, time.Hour)
+	for id, want := range map[int64]time.Duration{1: time.Hour, 2: 0} { // the lessor's own notes do not count
+		if left, err := log.RenewalLeft(ctx, id); err != nil || left > want || left < want-time.Minute {
+			t.Errorf("RenewalLeft(%d): %v, %v; want %v", id, left, err, want)
+		}
+	}
 
 	// A lessor that stores no deadlines may have renewed the lease since.
 	for _, id := range []int64{3, 4} {
