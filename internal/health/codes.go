@@ -278,8 +278,8 @@ var codeTable = []struct {
 			"Run `keelson check`, which names the keys and the fix.", "damage.md#what-to-do",
 		},
 		{
-			CodeCorrupt, problem, "The alarm CORRUPT is raised, so writes are refused.",
-			"Delete nothing, and copy the backups elsewhere. Disarm the alarm only after the repair.", "damage.md#what-to-do",
+			CodeCorrupt, problem, "The alarm CORRUPT is raised, so writes are refused; or the instances of a database disagree about the data.",
+			"Delete nothing, restart nothing, and copy the backups elsewhere. Disarm an alarm only after the repair.", "damage.md#what-to-do",
 		},
 	}},
 	{"Clusters", []meaning{

@@ -19,7 +19,7 @@ type finding struct {
 // alerted are exported even when they are 0, so that each shipped alert has a series.
 var alerted = []finding{
 	{"problem", CodeQuota}, {"problem", CodeDiskLow}, {"problem", CodeBackup}, {"problem", CodeContinuousBackup}, {"problem", CodeDown},
-	{"warning", CodeUnprotected},
+	{"problem", CodeCorrupt}, {"warning", CodeUnprotected},
 }
 
 // Describe implements prometheus.Collector.

@@ -48,7 +48,7 @@ func (p *Reporter) Publish(ctx context.Context, log *logrus.Entry) {
 			continue
 		}
 		if err == nil {
-			n.UptimeSeconds = uptime.Seconds()
+			n.UptimeSeconds, n.Digest = uptime.Seconds(), p.Digest(ctx, 0) // their changes alone are not worth a write
 			err = publish(ctx, roster, n)
 		}
 		last, lastID, again = facts, id, time.Now().Add(republishInterval)
@@ -187,6 +187,7 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 		runs = append(runs, run{n, seconds(n.UptimeSeconds) + max(0, in.Silent-silenceLimit)})
 		switch {
 		case later < 0:
+			p.compare(ctx, self, &n)
 			r.Nodes = append(r.Nodes, n)
 		case n.State != Down:
 			r.Nodes = append(r.Nodes, n.absent(Unknown, "it is either a second server with the same name and address, or a run that has just crashed"))

@@ -43,6 +43,7 @@ func (r *Report) Judge() {
 	}
 	for i := range r.Nodes {
 		r.judgeState(&r.Nodes[i])
+		r.judgeDifference(&r.Nodes[i])
 		r.judgeCrashLoop(&r.Nodes[i])
 		r.judgeResources(&r.Nodes[i])
 		r.judgeMemory(&r.Nodes[i])

@@ -13,6 +13,7 @@
 //
 //   - An instance counts as down after 10 s without a report. A database limit that fails only large writes is missed
 //     once a small write succeeds, and refused responses are not reported.
+//   - Instances are not compared if their digest is from before the last compaction, and no server is compared with the table.
 //   - Host names that a certificate already lacked at startup are not noticed, nor is a witness bucket on a node's own
 //     machine if it is behind a proxy or in a container.
 package health
@@ -124,6 +125,9 @@ type Node struct {
 	LockoutRisk string      `json:"lockout_risk,omitempty"` // what turning it on would do; only once there is a user root
 
 	ClockAheadSeconds *float64 `json:"clock_ahead_seconds,omitempty"` // of the database's clock
+
+	Digest  *Digest     `json:"digest,omitempty"`  // only in the facts that an instance publishes
+	Differs *Difference `json:"differs,omitempty"` // nil if its keys are the same, or could not be compared
 
 	Alarms       []Alarm              `json:"alarms,omitempty"`
 	Certificates map[string]time.Time `json:"certificates,omitempty"` // expiry, by use

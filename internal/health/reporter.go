@@ -116,6 +116,9 @@ type Reporter struct {
 	ReadError  func() error      // see driver.Roster
 	LostWrites func() *time.Time // see Node.LostWrites
 	sighted    atomic.Pointer[sighting]
+
+	// Digest describes this instance's keys at a revision, or at the current one for 0. It returns nil if it lacks that revision.
+	Digest func(ctx context.Context, revision int64) *Digest
 }
 
 // Report returns the facts as JSON, before ctx's deadline whatever the others do. If user is not

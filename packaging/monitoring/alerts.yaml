@@ -87,6 +87,15 @@ groups:
           summary: "The user {{ $labels.user }} has filled {{ $value | humanizePercentage }} of the quota from key {{ $labels.key }} on"
           runbook: "Delete keys of this user and compact, or raise --quota-user-bytes."
 
+      # Instances of a shared database raise no alarm when they disagree.
+      - alert: KeelsonInstancesDisagree
+        expr: (keelson_findings{code="corrupt"} unless on (job, instance) etcd_debugging_server_alarms{alarm_type="CORRUPT"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "keelson on {{ $labels.instance }} and another instance disagree about the data"
+          runbook: "Do not restart any server: the one that has run longest is right. Follow `keelson status` and docs/returned-keys.md."
+
       - alert: KeelsonAlarm
         expr: max by (cluster, server_id, alarm_type) (etcd_debugging_server_alarms and on (job, instance) keelson_build_info) > 0
         labels: {severity: critical}

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
@@ -50,7 +51,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }
 		p.WriteError = func() error { return b.jobs.Recent(jobs.Write) }
 		p.ReadError = func() error { return p.Roster().ReadError() }
-		p.LostWrites = b.lostAt.Load
+		p.LostWrites, p.Digest = b.lostAt.Load, b.digest
 		p.Self.Host = s.set.Host.Name() // instances often have the same name
 	}
 	if b.node != nil {
@@ -73,6 +74,19 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		}
 	}
 	return p
+}
+
+// digest is health.Reporter.Digest.
+func (b *backend) digest(ctx context.Context, revision int64) *health.Digest {
+	g := b.newest()
+	d, err := g.store.Digest(revision)
+	if errors.Is(err, store.ErrFutureRev) && g.store.Fence(ctx) == nil { // the other instance has just written it
+		d, err = g.store.Digest(revision)
+	}
+	if err != nil {
+		return nil
+	}
+	return &health.Digest{Epoch: g.data.(hasRoster).Roster().Epoch(), Revision: d.Revision, Keys: d.Keys, Sum: d.Sum}
 }
 
 // certificateRefusal returns why clients or other nodes would refuse this server's certificate.

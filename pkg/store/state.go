@@ -35,8 +35,9 @@ type state struct {
 	auth        auth.State
 	checkpoint  checkpoint
 
-	liveBytes  int64 // the cost of the current versions
-	compactSeq int64 // seq of the newest KindCompact record; 0 if none
+	liveBytes  int64  // the cost of the current versions
+	liveSum    uint64 // the sum of their hashes
+	compactSeq int64  // seq of the newest KindCompact record; 0 if none
 	garbage    garbage
 }
 
@@ -293,6 +294,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 		e.bytes = prev.bytes
 		if !prev.last.tombstone() {
 			st.liveBytes -= prev.last.cost(e.key)
+			st.liveSum -= prev.last.hash()
 			st.garbage.superseded = append(st.garbage.superseded, deadVersion{r.Revision.Main, prev.last.seq, e.key})
 			if prev.last.lease != 0 {
 				st.attached.Delete(string(attachmentOf(prev.last.lease, e.key)))
@@ -304,6 +306,7 @@ func (st *state) applyEvent(r *eventlog.Record) error {
 	e.bytes += e.last.cost(e.key)
 	if !e.last.tombstone() {
 		st.liveBytes += e.last.cost(e.key)
+		st.liveSum += e.last.hash()
 	}
 	if e.last.tombstone() {
 		st.garbage.tombstones = append(st.garbage.tombstones, deadVersion{r.Revision.Main, r.Seq, e.key})

@@ -114,6 +114,8 @@ tests:
       - {series: 'keelson_build_info{job="kube-etcd", instance="b"}', values: '1x30'}
       - {series: 'etcd_debugging_server_alarms{job="kube-etcd", instance="a", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
       - {series: 'etcd_debugging_server_alarms{job="kube-etcd", instance="b", cluster="main", server_id="1", alarm_type="CORRUPT"}', values: '_x5 1x5 _x20'}
+      - {series: 'keelson_findings{job="kube-etcd", instance="a", level="problem", code="corrupt"}', values: '0x5 1x5 0x20'}
+      - {series: 'keelson_findings{instance="c", level="problem", code="corrupt"}', values: '1x10 0x20'}
       - {series: 'keelson_damaged_values{instance="a"}', values: '0x30'}
       - {series: 'keelson_damaged_values{instance="b"}', values: '0x5 1x5 0x20'}
       - {series: 'keelson_disk_full{instance="a"}', values: '1x30'}
@@ -125,6 +127,7 @@ tests:
         eval_time: 8m
         exp_samples:
           - {labels: 'ALERTS{alertname="KeelsonAlarm", alertstate="firing", severity="critical", cluster="main", server_id="1", alarm_type="CORRUPT"}', value: 1}
+          - {labels: 'ALERTS{alertname="KeelsonInstancesDisagree", alertstate="firing", severity="critical", instance="c", level="problem", code="corrupt"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonDamagedValues", alertstate="firing", severity="critical", instance="b"}', value: 1}
           - {labels: 'ALERTS{alertname="KeelsonDiskFull", alertstate="firing", severity="critical", instance="a"}', value: 1}
       - expr: ALERTS{alertstate="firing"}

@@ -12,6 +12,10 @@ type Roster interface {
 	// whether it has seen other instances lately.
 	Self() (id string, others bool)
 
+	// Epoch returns the epoch of the data that this instance has loaded. A restore or a loss of writes
+	// begins a new one, in which revisions may have other content. It does no I/O.
+	Epoch() int64
+
 	// Publish stores this instance's facts for an hour. They need not be durable.
 	Publish(ctx context.Context, facts []byte) error
 

@@ -43,6 +43,8 @@ type roster struct {
 
 func (r roster) Self() (string, bool) { return r.log.Instance, r.log.Others.Load() }
 
+func (r roster) Epoch() int64 { return r.log.Seen().Epoch }
+
 // with runs fn once. It leaves the reserved connections to Append and Head.
 func (r roster) with(ctx context.Context, fn func(Conn) error) error {
 	if err := r.log.Ready(ctx); err != nil {
