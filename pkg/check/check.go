@@ -11,7 +11,11 @@
 // other data.
 package check
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/keelson-io/keelson/internal/storage/remedy"
+)
 
 // Kind is a kind of damage.
 type Kind string
@@ -31,6 +35,10 @@ const (
 	KindAlarm    Kind = "alarm"
 	KindCompact  Kind = "compaction"
 	KindAuth     Kind = "auth" // users and roles
+
+	// Only in a shared database, whose failover can take back the deletions of a compaction.
+	KindLeftover Kind = "leftover" // a record that a later compacted one has replaced
+	KindReturned Kind = "returned" // a deleted key that is live again
 )
 
 // Finding is one piece of damage.
@@ -70,6 +78,11 @@ type Report struct {
 	Notes []string `json:"notes,omitempty"`
 	// Warnings describe settings that put the data at risk, or keep servers from using it.
 	Warnings []string `json:"warnings,omitempty"`
+	// Returned lists all keys of KindReturned, in order.
+	Returned []string `json:"returned,omitempty"`
+
+	// old has the live keys below the floor of a shared database, for CompareHistory.
+	old map[string]key
 }
 
 // MaxFindings is how many findings of a kind a report has.
@@ -97,6 +110,9 @@ type Checker struct {
 	// Advice returns what to do about a kind of finding, or "" for the general advice. It
 	// may be nil.
 	Advice func(Kind) string
+
+	// Shared says that the rows are those of a shared database.
+	Shared bool
 
 	progress Progress
 }
@@ -151,7 +167,14 @@ func (c *Checker) advice(kind Kind) string {
 		return "servers that follow the log stop there: save and restore the data to correct it"
 	case KindValue:
 		return "reading the key fails, and so do backups: write or delete it and then compact the current revision, or restore a backup"
+	case KindLeftover:
+		return "a compaction has left this record behind: " + remedy.ReturnedKeys
+	case KindReturned:
+		return "it was deleted and has come back: " + remedy.ReturnedKeys
 	case KindLease:
+		if c.Shared {
+			return "a key without its lease never expires: delete it; if a server lacks the key, it has come back: " + remedy.ReturnedKeys
+		}
 		return "a key without its lease never expires: delete it, or restore a backup"
 	case KindAlarm:
 		return "etcdctl alarm disarm; the finding disappears with the next compaction"

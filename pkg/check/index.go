@@ -17,7 +17,7 @@ type index struct {
 	records *records
 
 	keys   map[string]key
-	leases map[int64]struct{}
+	leases map[int64]int64 // the seq of each grant
 	alarms map[alarm]struct{}
 	auth   auth.State
 
@@ -74,7 +74,7 @@ func (s *suspect) finding() (Kind, string) {
 }
 
 func newIndex(c *Checker, rs *records) *index {
-	return &index{Checker: c, records: rs, keys: make(map[string]key), leases: make(map[int64]struct{}), alarms: make(map[alarm]struct{})}
+	return &index{Checker: c, records: rs, keys: make(map[string]key), leases: make(map[int64]int64), alarms: make(map[alarm]struct{})}
 }
 
 // lost notes that a record could not be decoded. Its key may be damaged, too.
@@ -102,13 +102,15 @@ func (ix *index) add(r *eventlog.Record) {
 	case eventlog.KindDelete:
 		ix.remove(r)
 	case eventlog.KindLeaseGrant:
-		if _, ok := ix.leases[r.Lease]; ok {
+		if earlier, ok := ix.leases[r.Lease]; ok && ix.leftover(earlier, r.Seq) {
+			ix.Found(KindLeftover, where(earlier), "lease %x is granted again by record %d, but its revoke is gone", r.Lease, r.Seq)
+		} else if ok {
 			ix.Found(KindLease, where(r.Seq), "lease %x is granted, but exists already", r.Lease)
 		}
 		if r.Lease == 0 || r.TTL <= 0 {
 			ix.Found(KindLease, where(r.Seq), "lease %x is granted for %d s", r.Lease, r.TTL)
 		}
-		ix.leases[r.Lease] = struct{}{}
+		ix.leases[r.Lease] = r.Seq
 	case eventlog.KindLeaseRevoke:
 		if _, ok := ix.leases[r.Lease]; !ok && ix.records.complete() {
 			ix.Found(KindLease, where(r.Seq), "lease %x is revoked, but does not exist", r.Lease)
@@ -170,11 +172,14 @@ func (ix *index) put(r *eventlog.Record) {
 	next := key{seq: r.Seq, main: r.Revision.Main, create: r.CreateRevision, version: r.Version, lease: r.Lease}
 	ix.keys[string(r.Key)] = next
 	created := r.Version == 1 && r.CreateRevision == r.Revision.Main
+	skips := known && !k.deleted && (r.Version != k.version+1 || r.CreateRevision != k.create)
 	switch {
 	case r.Version < 1 || r.CreateRevision < 1 || r.CreateRevision > r.Revision.Main || r.Version == 1 && !created:
 		ix.Found(KindIndex, where(r.Seq), "key %q has version %d and create revision %d at revision %v", r.Key, r.Version, r.CreateRevision, r.Revision)
 	case k.doubtful:
-	case known && !k.deleted && (r.Version != k.version+1 || r.CreateRevision != k.create):
+	case skips && ix.leftover(k.seq, r.Seq):
+		ix.Found(KindLeftover, where(k.seq), "version %d of key %q is stored, but the change that replaced it is gone", k.version, r.Key)
+	case skips:
 		ix.Found(KindIndex, where(r.Seq), "key %q has version %d, created at revision %d, after version %d, created at revision %d (record %d)",
 			r.Key, r.Version, r.CreateRevision, k.version, k.create, k.seq)
 	case !created && (!known || k.deleted):
@@ -222,6 +227,7 @@ func (ix *index) finish(compacted int64) {
 			ix.Found(KindLease, where(k.seq), "key %q is attached to lease %x, which does not exist", name, k.lease)
 		}
 	}
+	ix.keepOld()
 	ix.Leases = int64(len(ix.leases))
 	ix.finishAuth()
 	for a := range ix.alarms {

@@ -232,6 +232,10 @@ func (st *state) apply(r *eventlog.Record) error {
 	case eventlog.KindPut, eventlog.KindDelete:
 		return st.applyEvent(r)
 	case eventlog.KindLeaseGrant:
+		if g, ok := st.lease(r.Lease); ok { // a failover has taken back its deletion, and its revoke is gone
+			st.garbage.retire(g.seq)
+			st.countLeases(g.owner, -1)
+		}
 		st.leases.Set(grant{lease: leaseKeyOf(r.Lease), ttl: r.TTL, seq: r.Seq, owner: owner(r.Member)})
 		st.countLeases(owner(r.Member), 1)
 	case eventlog.KindLeaseRevoke:

@@ -59,6 +59,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/continuous-backup.md":   {"test/docs/backup_linux_test.go", "TestBackupPage"},
 	"docs/encryption.md":          {"test/docs/backup_linux_test.go", "TestBackupPage"},
 	"docs/maintenance.md":         {"test/docs/nodes_linux_test.go", "TestMaintenancePage"},
+	"docs/returned-keys.md":       {"test/docs/returned_test.go", "TestReturnedKeysPage"},
 	"docs/disk.md":                {"test/docs/operate_linux_test.go", "TestDiskPage"},
 	"docs/change-datastore.md":    {"test/docs/operate_linux_test.go", "TestChangeDatastorePage"},
 	"docs/requirements.md":        {"test/docs/operate_linux_test.go", "TestRequirementsPage"},

@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const checkHelp = `Check reads all of keelson's data and reports damage. It verifies checksums, finds
@@ -122,7 +121,7 @@ func checkLocation(cmd *cobra.Command, at cli.Location) (*check.Report, error) {
 	return r, err
 }
 
-// checkHistory reads the retained history as keelson log does, up to the first damaged segment.
+// checkHistory reads the retained history as keelson log does, up to the first damaged segment, and compares the keys with it.
 func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 	view, err := archive.NewView(ctx, blobs, r.Compacted)
 	if err == nil {
@@ -130,7 +129,7 @@ func checkHistory(ctx context.Context, blobs archive.Blobs, r *check.Report) {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the history has a gap, so versions that were replaced or deleted up to revision %d cannot be read; "+
 				"current keys are not affected. If a compaction was in progress, check again after a server has finished it", view.Oldest()))
 		}
-		err = view.Records(ctx, func(*eventlog.Record) error { return nil })
+		err = r.CompareHistory(ctx, view)
 	}
 	if damaged, ok := errors.AsType[*archive.DamagedError](err); ok {
 		r.Findings = append(r.Findings, check.Finding{

@@ -25,3 +25,6 @@ func RepairAdvice(path string) string {
 func BumpCommand(path string) string {
 	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), bump.Restore)
 }
+
+// ReturnedKeys is for the records of a shared database that a compaction has left behind.
+const ReturnedKeys = "do not restart any server yet, and follow docs/returned-keys.md"

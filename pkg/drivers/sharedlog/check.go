@@ -31,6 +31,7 @@ type Inspector interface {
 
 // Check looks for damage. Each row counts overhead bytes in addition to its content.
 func Check(ctx context.Context, c *check.Checker, in Inspector, overhead int64) error {
+	c.Shared = true
 	head, err := in.Counters(ctx)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
