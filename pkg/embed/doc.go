@@ -110,6 +110,18 @@
 // The server logs to logrus's standard logger, unless Config.Logger is another. If that logger
 // blocks, the server queues its lines, and then drops the oldest.
 //
+// # Compatibility
+//
+// These names stay compatible between releases:
+//
+//   - [Start], [DefaultConfig] and [ErrConfig].
+//   - [Server.Endpoints], [Server.Ready], [Server.LeaderElect], [Server.Wait], [Server.Done], [Server.Err] and [Server.Close].
+//   - The fields of [Config], except Host, Now, Waived and Warnings.
+//   - The fields of [TLS], [BackupConfig], [TracingConfig], [KineConfig] and [KineDatabase].
+//   - The fields of [ClusterConfig], except Shared and Inherit.
+//
+// All other exported names, here and in keelson's other packages, may change in any release.
+//
 // # How it works
 //
 // The package puts the parts together and owns their order of start and stop:

@@ -1,10 +1,10 @@
-// Package api compares keelson's Go API with that of the last release.
+// Package api compares the promised names of pkg/embed with those of the last release. All other exported names may change.
 package api
 
 import (
-	"cmp"
-	"go/token"
+	"fmt"
 	"go/types"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,15 +12,27 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
 )
 
 // released is the commit or tag whose API is promised.
-const released = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
+const released = "ff0d5a775139c709b59de65756f093b3cbc47e2c"
 
-// renamed has the new names of the internal packages that appear in that API, and were renamed since.
-var renamed = map[string]string{"fitness": "slowleader"}
+// promise selects names of a package. A struct includes its exported fields, but a method must be listed.
+type promise struct {
+	names  []string
+	except []string // fields
+}
+
+// documented must agree with "Compatibility" in pkg/embed/doc.go.
+var documented = promise{
+	names: []string{
+		"Start", "DefaultConfig", "ErrConfig",
+		"Config", "BackupConfig", "ClusterConfig", "KineConfig", "KineDatabase", "TLS", "TracingConfig",
+		"Server", "Server.Close", "Server.Done", "Server.Endpoints", "Server.Err", "Server.LeaderElect", "Server.Ready", "Server.Wait",
+	},
+	except: []string{"Config.Host", "Config.Now", "Config.Waived", "Config.Warnings", "ClusterConfig.Inherit", "ClusterConfig.Shared"},
+}
 
 func TestReleasedAPI(t *testing.T) {
 	const unpack = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
@@ -32,147 +44,155 @@ func TestReleasedAPI(t *testing.T) {
 	if out, err := git.CombinedOutput(); err != nil {
 		t.Fatalf("unpack %s: %v\n%s", released, err, out)
 	}
-	for _, change := range incompatible(load(t, dir), load(t, "../..")) {
-		if !strings.Contains(change, "/version.Etcd: value changed") { // it follows etcd's releases
-			t.Error(change)
+	old := documented.surface(load(t, dir, "./pkg/embed"))
+	for _, name := range documented.names {
+		if old[name] == "" {
+			t.Errorf("the release has no %s", name)
 		}
+	}
+	for name, definition := range old {
+		if strings.Contains(definition, "keelson-io/keelson/") {
+			t.Errorf("%s has a type that is not promised: %s", name, definition)
+		}
+	}
+	for _, change := range incompatible(old, documented.surface(load(t, "../..", "./pkg/embed"))) {
+		t.Error(change)
 	}
 }
 
 // TestGuard shows what the comparison allows and what it refuses.
 func TestGuard(t *testing.T) {
-	const (
-		original = "package a\ntype T interface{ M() }"
-		user     = "package b\nimport \"m/a\"\nfunc F(a.T) {}"
-		alias    = "package a\nimport \"m/internal/c\"\ntype T = c.Renamed"
-	)
-	for name, c := range map[string]struct{ a, moved, want string }{
-		"added":           {original + "\nfunc New() {}", "", ""},
-		"moved":           {alias, "type Renamed interface{ M() }", ""},
-		"moved and grown": {alias, "type Renamed interface{ M(); N() }", "N: added"},
-		"grown":           {"package a\ntype T interface{ M(); N() }", "", "N: added"},
-		"changed":         {"package a\ntype T interface{ M(int) }", "", "M: changed"},
+	const original = `package a
+		import "m/c"
+		type Config struct { Name string; Inner Inner; Private int }
+		type Inner = c.Options
+		type Server struct{}
+		func Start(cfg Config) *Server { return nil }
+		func (*Server) Ready() <-chan struct{} { return nil }
+		func (*Server) Other() {}
+		var _ c.Options`
+	p := promise{names: []string{"Start", "Config", "Inner", "Server", "Server.Ready"}, except: []string{"Config.Private"}}
+	old := p.surface(module(t, original))
+	for name, c := range map[string]struct{ from, to, want string }{
+		"added field":       {"Name string", "Name, More string", ""},
+		"renamed parameter": {"cfg Config", "settings Config", ""},
+		"moved type":        {"= c.Options", "struct{ Size int }", ""},
+		"other method":      {"Other()", "Another()", ""},
+		"excepted field":    {"; Private int", "", ""},
+		"removed field":     {"Name string;", "", "Config.Name: removed"},
+		"changed field":     {"Name string", "Name []string", "Config.Name: changed from string to []string"},
+		"field of an alias": {"= c.Options", "struct{}", "Inner.Size: removed"},
+		"removed method":    {"Ready()", "Serving()", "Server.Ready: removed"},
+		"changed result":    {"<-chan", "chan<-", "Server.Ready: changed"},
+		"added parameter":   {"cfg Config", "cfg Config, more ...int", "Start: changed"},
 	} {
-		old := module(t, map[string]string{"a": original, "b": user})
-		now := module(t, map[string]string{"a": c.a, "b": user, "internal/c": "package c\n" + c.moved})
-		if got := strings.Join(incompatible(old, now), "\n"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		now := p.surface(module(t, strings.Replace(original, c.from, c.to, 1)))
+		got := strings.Join(incompatible(old, now), "\n")
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-// TestGuardOfAliases: an internal package may move, but its released types must not change.
-func TestGuardOfAliases(t *testing.T) {
-	at := func(path, methods string) []*types.Package {
-		return module(t, map[string]string{
-			"a":  "package a\nimport \"m/" + path + "\"\ntype T = c.T\nfunc F(c.T, c.U) {}",
-			path: "package c\ntype U int\ntype T interface{" + methods + "}",
-		})
-	}
-	for methods, want := range map[string]int{"M()": 0, "M(); N()": 1} {
-		if got := incompatible(at("internal/c", "M()"), at("internal/group/c", methods)); len(got) != want {
-			t.Errorf("%s: %q, want %d changes", methods, got, want)
-		}
-	}
-}
-
 // incompatible returns the changes that break a program written for old.
-func incompatible(old, now []*types.Package) (changes []string) {
-	moveBack(old, now)
-	renameInternal(old, now)
-	for _, c := range apidiff.ModuleChanges(&apidiff.Module{Packages: old}, &apidiff.Module{Packages: now}).Changes {
-		if !c.Compatible {
-			changes = append(changes, c.Message)
+func incompatible(old, now map[string]string) (changes []string) {
+	for _, name := range slices.Sorted(maps.Keys(old)) {
+		switch definition, exists := now[name]; {
+		case !exists:
+			changes = append(changes, name+": removed")
+		case definition != old[name]:
+			changes = append(changes, fmt.Sprintf("%s: changed from %s to %s", name, old[name], definition))
 		}
 	}
 	return changes
 }
 
-// moveBack gives each type that moved and left an alias its old name and package again.
-// apidiff would report the move itself as a change, and skip the type's definition.
-func moveBack(old, now []*types.Package) {
-	wasDefined := func(pkg *types.Package, name string) bool {
-		at := slices.IndexFunc(old, func(p *types.Package) bool { return p.Path() == pkg.Path() })
-		if at < 0 {
-			return false
-		}
-		before, ok := old[at].Scope().Lookup(name).(*types.TypeName)
-		return ok && before.Exported() && !before.IsAlias()
-	}
-	for _, pkg := range now {
-		for _, name := range pkg.Scope().Names() {
-			target, ok := types.Unalias(pkg.Scope().Lookup(name).Type()).(*types.Named)
-			if !ok || !wasDefined(pkg, name) {
-				continue
-			}
-			if moved := target.Obj(); moved.Pkg() != nil && !wasDefined(moved.Pkg(), moved.Name()) {
-				*moved = *types.NewTypeName(moved.Pos(), pkg, name, moved.Type())
-			}
+// surface returns the type of each promised name that pkg has.
+func (p promise) surface(pkg *types.Package) map[string]string {
+	local := typeNames{}
+	for _, name := range p.names {
+		if o, isType := pkg.Scope().Lookup(name).(*types.TypeName); isType {
+			local[types.Unalias(o.Type())] = name
 		}
 	}
-}
-
-// renameInternal hides the paths of internal packages, which no other module can name. A type that was
-// released under an alias takes the alias's name, so that apidiff compares its definition.
-func renameInternal(old, now []*types.Package) {
-	rename := func(o types.Object, pkg *types.Package, name string) {
-		if _, isType := o.(*types.TypeName); !isType {
-			return
+	surface := map[string]string{}
+	for _, name := range p.names {
+		top, method, isMethod := strings.Cut(name, ".")
+		o := pkg.Scope().Lookup(top)
+		if o != nil && isMethod {
+			o, _, _ = types.LookupFieldOrMethod(o.Type(), true, pkg, method)
 		}
-		if t, ok := types.Unalias(o.Type()).(*types.Named); ok && t.Obj().Pkg() != nil && strings.Contains(t.Obj().Pkg().Path(), "/internal/") {
-			*t.Obj() = *types.NewTypeName(o.Pos(), pkg, name, t)
+		if o == nil {
+			continue
 		}
-	}
-	for _, released := range old {
-		for _, pkg := range slices.Concat(old, now) {
-			for _, name := range released.Scope().Names() {
-				if pkg.Path() == released.Path() && token.IsExported(name) {
-					rename(pkg.Scope().Lookup(name), pkg, name)
+		surface[name] = local.describe(o.Type())
+		if s, isStruct := o.Type().Underlying().(*types.Struct); isStruct {
+			for field := range s.Fields() {
+				if full := name + "." + field.Name(); field.Exported() && !slices.Contains(p.except, full) {
+					surface[full] = local.describe(field.Type())
 				}
 			}
 		}
 	}
-	for _, pkg := range slices.Concat(old, now) {
-		for _, imported := range pkg.Imports() {
-			home := cmp.Or(renamed[imported.Name()], imported.Name())
-			for _, name := range imported.Scope().Names() {
-				if o, ok := imported.Scope().Lookup(name).(*types.TypeName); ok && !o.IsAlias() {
-					rename(o, types.NewPackage(home, home), name)
-				}
-			}
+	return surface
+}
+
+// typeNames has the promised names of types, so that it does not matter which package defines them.
+type typeNames map[types.Type]string
+
+// describe prints a type without aliases and parameter names.
+func (n typeNames) describe(t types.Type) string {
+	switch t := types.Unalias(t).(type) {
+	case *types.Pointer:
+		return "*" + n.describe(t.Elem())
+	case *types.Slice:
+		return "[]" + n.describe(t.Elem())
+	case *types.Signature:
+		variadic := ""
+		if t.Variadic() {
+			variadic = "..."
 		}
+		return fmt.Sprintf("func(%s%s) (%s)", n.describe(t.Params()), variadic, n.describe(t.Results()))
+	case *types.Tuple:
+		var all []string
+		for v := range t.Variables() {
+			all = append(all, n.describe(v.Type()))
+		}
+		return strings.Join(all, ", ")
+	default:
+		if name, isPromised := n[t]; isPromised {
+			return name
+		}
+		return t.String()
 	}
 }
 
-// load returns the packages of a module that other modules can import.
-func load(t *testing.T, dir string) (importable []*types.Package) {
+// load returns one package of the module in dir.
+func load(t *testing.T, dir, path string) *types.Package {
 	t.Helper()
-	env := append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false") // as make build, whose cache is then reused
-	all, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: dir, Env: env}, "./...")
+	// These are the flags of make build, whose cache is then reused.
+	env := append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
+	all, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: dir, Env: env}, path)
 	check(t, err)
-	for _, p := range all {
-		if len(p.Errors) > 0 {
-			t.Fatal(p.Errors)
-		}
-		if p.Name != "main" && !strings.Contains(p.PkgPath+"/", "/internal/") {
-			importable = append(importable, p.Types)
-		}
+	if len(all) != 1 {
+		t.Fatalf("%s has %d packages %s", dir, len(all), path)
 	}
-	if len(importable) == 0 {
-		t.Fatalf("%s has no packages", dir)
+	if len(all[0].Errors) > 0 {
+		t.Fatal(all[0].Errors)
 	}
-	return importable
+	return all[0].Types
 }
 
-func module(t *testing.T, sources map[string]string) []*types.Package {
+// module returns the package with this source, which may import m/c.
+func module(t *testing.T, source string) *types.Package {
 	t.Helper()
 	dir := t.TempDir()
 	check(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module m\ngo 1.26.0\n"), 0o600))
-	for pkg, source := range sources {
-		check(t, os.MkdirAll(filepath.Join(dir, pkg), 0o700))
-		check(t, os.WriteFile(filepath.Join(dir, pkg, "source.go"), []byte(source), 0o600))
+	for pkg, text := range map[string]string{"a": source, "c": "package c\ntype Options struct{ Size int }"} {
+		check(t, os.Mkdir(filepath.Join(dir, pkg), 0o700))
+		check(t, os.WriteFile(filepath.Join(dir, pkg, "source.go"), []byte(text), 0o600))
 	}
-	return load(t, dir)
+	return load(t, dir, "./a")
 }
 
 func check(t *testing.T, err error) {

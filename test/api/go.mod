@@ -2,10 +2,7 @@ module github.com/keelson-io/keelson/test/api
 
 go 1.26.0
 
-require (
-	golang.org/x/exp v0.0.0-20260908205506-85c1c2202aba
-	golang.org/x/tools v0.54.0
-)
+require golang.org/x/tools v0.54.0
 
 require (
 	golang.org/x/mod v0.44.0 // indirect

@@ -122,38 +122,46 @@ func TestLeasesBesideReleasedNode(t *testing.T) {
 	}
 }
 
-// TestLeasesAcrossReleases: a restart renews no lease, the previous release finds a log with checkpoints intact, and its
-// renewals count after the next upgrade.
+// TestLeasesAcrossReleases: a restart renews no lease, a release finds a log with checkpoints intact even if it does not know
+// them, and its renewals count after the next upgrade.
 func TestLeasesAcrossReleases(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	for name, datastore := range datastores {
-		t.Run(name, func(t *testing.T) {
+		t.Run(name+"/latest", func(t *testing.T) {
 			t.Parallel()
-			current, url, backup := harness.KeelsonBinary(t), datastore(t), harness.TempDir(t)
-			s := harness.StartProgram(t, harness.Keelson, current, "--datastore", url, "--continuous-backup="+backup)
-			c := faults.NewClient(t, s.Endpoint)
-			terms := func() int { return bytes.Count(s.Log(), []byte(`"this instance expires leases"`)) }
-			restart := func(program string) {
-				before := terms()
-				s.Kill()
-				s.Program = program
-				s.Restart()
-				harness.Eventually(t, "the server is the lessor", func() bool { return url == "sqlite" || terms() > before })
-			}
-			l := faults.NewLongLease(t, c)
-			faults.Age(t, c)
-			restart(current)
-			l.KeptItsTime(c, "a restart")
-			testaid.Must(t, s.Stop())
-
-			s.Program = harness.PreviousBinary(t)
-			runProgram(t, s, "check", "--datastore="+url, "--data-dir="+s.Dir+"/data")
-			runProgram(t, s, "get", "/aged", "--from="+backup)
-			restart(s.Program)
-			l.Renew(c)
-			restart(current)
-			l.Left(c, "an older release")
+			testLeasesAcross(t, harness.PreviousBinary(t), datastore(t))
+		})
+		t.Run(name+"/without checkpoints", func(t *testing.T) {
+			t.Parallel()
+			testLeasesAcross(t, harness.ReleasedBinary(t, withStandbys), datastore(t))
 		})
 	}
+}
+
+func testLeasesAcross(t *testing.T, release, url string) {
+	current, backup := harness.KeelsonBinary(t), harness.TempDir(t)
+	s := harness.StartProgram(t, harness.Keelson, current, "--datastore", url, "--continuous-backup="+backup)
+	c := faults.NewClient(t, s.Endpoint)
+	terms := func() int { return bytes.Count(s.Log(), []byte(`"this instance expires leases"`)) }
+	restart := func(program string) {
+		before := terms()
+		s.Kill()
+		s.Program = program
+		s.Restart()
+		harness.Eventually(t, "the server is the lessor", func() bool { return url == "sqlite" || terms() > before })
+	}
+	l := faults.NewLongLease(t, c)
+	faults.Age(t, c)
+	restart(current)
+	l.KeptItsTime(c, "a restart")
+	testaid.Must(t, s.Stop())
+
+	s.Program = release
+	runProgram(t, s, "check", "--datastore="+url, "--data-dir="+s.Dir+"/data")
+	runProgram(t, s, "get", "/aged", "--from="+backup)
+	restart(s.Program)
+	l.Renew(c)
+	restart(current)
+	l.Left(c, "an older release")
 }

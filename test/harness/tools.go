@@ -228,7 +228,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
+const released = "ff0d5a775139c709b59de65756f093b3cbc47e2c"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.

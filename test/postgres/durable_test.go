@@ -140,18 +140,34 @@ func waits(t *testing.T, db *harness.Postgres, event string) bool {
 	return len(query(t, db, "SELECT 1 FROM pg_stat_activity WHERE wait_event ILIKE '"+event+"'")) > 0
 }
 
-// versions says which servers are the latest release. Two others always write.
+// withoutProvisional is the last release that takes every batch that it can see for durable.
+const withoutProvisional = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
+
+// versions says which servers are a release. Two others always write.
 type versions struct {
 	name    string
-	reader  bool // gets no writes, so it follows the log while the others wait for their commits
-	visitor bool // starts while commits are stalled
-	late    bool // the visitor does not run before that, and only reads; otherwise it creates the database, and writes
+	release string // the latest if empty
+	reader  bool   // gets no writes, so it follows the log while the others wait for their commits
+	visitor bool   // starts while commits are stalled
+	late    bool   // the visitor does not run before that, and only reads; otherwise it creates the database, and writes
 }
 
 var mixes = []versions{
 	{name: "one version"},
 	{name: "beside the release", reader: true, visitor: true},
 	{name: "the release joins", visitor: true, late: true},
+	{name: "beside an older release", release: withoutProvisional, reader: true, visitor: true},
+	{name: "an older release joins", release: withoutProvisional, visitor: true, late: true},
+}
+
+func (v versions) program(t *testing.T, released bool) string {
+	switch {
+	case !released:
+		return harness.KeelsonBinary(t)
+	case v.release == "":
+		return harness.PreviousBinary(t)
+	}
+	return harness.ReleasedBinary(t, v.release)
 }
 
 // TestNothingShownIsLost: the database crashes and loses every commit that is not durable, while clients write, read, compare, watch
@@ -192,10 +208,7 @@ func startCrashes(t *testing.T, db fragile, pooled bool, v versions) *crashes {
 		dir = db.primary().StartPgBouncer(t)
 	}
 	prepare := func(name string, released bool) *instance {
-		program := harness.KeelsonBinary(t)
-		if released {
-			program = harness.PreviousBinary(t)
-		}
+		program := v.program(t, released)
 		url := harness.PostgresURL(harness.StartProxy(t, dir).Dir, schema)
 		return &instance{name: name, Server: harness.NewServer(t, harness.Keelson, program, "--name", name, "--datastore", url)}
 	}
@@ -293,7 +306,7 @@ func (c *crashes) crashDuringStart() {
 	})
 	err := <-started
 	if err != nil && c.visitor.Program != harness.KeelsonBinary(c.t) {
-		err = c.visitor.TryRestart() // the release exits if the head that it has loaded is lost
+		err = c.visitor.TryRestart() // an older release exits if the head that it has loaded is lost
 	}
 	testaid.Must(c.t, err)
 	if joins {
