@@ -79,16 +79,25 @@ func (s sharedStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGr
 	if err != nil {
 		return nil, err
 	}
-	if existed { // the earlier lease was revoked just now
-		if err := s.leases.ForgetLeases(ctx, []int64{id}); err != nil {
-			return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
-		}
-	}
-	// The lessor may yet store the deadline of an earlier lease. Release 0a3d92f3 would inherit it as this one's.
-	if _, err := s.leases.Notes.RenewLease(ctx, id, time.Duration(ttl)*time.Second); err != nil {
+	if err := s.replaceNotes(ctx, id, time.Duration(ttl)*time.Second, existed); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnknownOutcome, err)
 	}
 	return resp, nil
+}
+
+// replaceNotes follows a grant. If the earlier lease was revoked just now, its notes were not dropped yet. Otherwise a failover may have
+// brought them back, which the renewal reveals.
+func (s sharedStore) replaceNotes(ctx context.Context, id int64, ttl time.Duration, revokedJustNow bool) error {
+	if !revokedJustNow {
+		if renewed, err := s.leases.Notes.RenewLease(ctx, id, ttl); renewed || err != nil {
+			return err
+		}
+	}
+	if err := s.leases.ForgetLeases(ctx, []int64{id}); err != nil {
+		return err
+	}
+	_, err := s.leases.Notes.RenewLease(ctx, id, ttl)
+	return err
 }
 
 // sharedLeases is how the lessors of several instances work together.

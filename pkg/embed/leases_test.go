@@ -86,3 +86,19 @@ func TestRenewedTTL(t *testing.T) {
 		})
 	}
 }
+
+// TestExpiryReturns: a failover takes back the deletion of an earlier lease's expiry, but the grant follows on the new primary.
+func TestExpiryReturns(t *testing.T) {
+	t.Parallel()
+	s := postgresStore(t)
+	server, _ := start(t, s.cfg)
+	s.exec(t, "CREATE FUNCTION back() RETURNS trigger LANGUAGE plpgsql AS "+
+		"'BEGIN INSERT INTO keelson.renewal VALUES (1, now(), true); RETURN NULL; END'",
+		"CREATE TRIGGER back AFTER INSERT ON keelson.log EXECUTE FUNCTION back()")
+	leases := clientv3.RetryLeaseClient(clientOf(t, server))
+	testaid.Must(t, errorOf(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 3600})))
+	expired, err := sharedOf(server.backend.newest().data).ExpiredLeases(t.Context())
+	if err != nil || len(expired) > 0 {
+		t.Errorf("the next lessor would revoke %v: %v", expired, err)
+	}
+}
