@@ -171,7 +171,8 @@ var noticeable = []Row{{
 	Changes: "The server connects to that host.",
 }, {
 	Job: jobs.Reopen, Page: "postgres.md",
-	Trigger: "A shared database has lost writes, a node receives a copy of the leader's database, or a full disk has space again.",
+	Trigger: "A shared database has lost writes or taken back a deletion, a node receives a copy of the leader's database, " +
+		"or a full disk has space again.",
 	Changes: "The data is loaded again, and clients restart their watches.",
 }, {
 	Job: jobs.FileCheck, Page: "damage.md",

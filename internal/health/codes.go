@@ -113,6 +113,7 @@ const (
 	CodeDatabaseHost    Code = "database-host"
 	CodeDatabaseLogin   Code = "database-login"
 	CodeLostWrites      Code = "lost-writes"
+	CodeTakenBack       Code = "taken-back"
 	CodeInstanceSlow    Code = "instance-slow"
 	CodeClocks          Code = "clocks"
 
@@ -419,6 +420,10 @@ var codeTable = []struct {
 		{
 			CodeLostWrites, warning, "The database lost acknowledged writes in a failover or a restore, less than a day ago.",
 			"Check that keelson uses the real primary.", "postgres.md#lost-writes",
+		},
+		{
+			CodeTakenBack, warning, "A failover took back a deletion or a change of the history, less than a day ago. The server has repeated it.",
+			"Use a synchronous standby, because the next failover may lose writes.", "postgres.md#lost-writes",
 		},
 		{
 			CodeInstanceSlow, warning, "An instance has a slow link to the database or a slow CPU.",

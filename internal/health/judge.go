@@ -382,6 +382,10 @@ func (r *Report) judgeResources(n *Node) {
 		r.warn(CodeLostWrites, n, "the database lost acknowledged writes in a failover or restore, found "+
 			units.Span(r.Time.Sub(*at).Abs())+" ago.", `Check that keelson uses the real primary, and see "Lost writes" in docs/postgres.md.`)
 	}
+	if at := n.TakenBack; at != nil && r.Time.Sub(*at) < day {
+		r.warn(CodeTakenBack, n, "the database took back a deletion or a change of the history in a failover, so the data was loaded again "+
+			units.Span(r.Time.Sub(*at).Abs())+" ago.", `Use a synchronous standby: see "Lost writes" in docs/postgres.md.`)
+	}
 	covered := !n.Serving || slices.Contains(n.FailingJobs, "write") || slices.ContainsFunc(r.Problems, CodeDatabaseSetting.Names)
 	if n.WriteError != "" && !covered {
 		r.add(CodeWrite, n, fmt.Sprintf("The latest write of %s to the database has failed: %s.", n.Label(), n.WriteError),

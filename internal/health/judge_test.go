@@ -42,6 +42,8 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.ClusterSize, a.Newest = 2, []string{"c", "a"} }, Unhealthy, "by the order of joining, is b."},
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-time.Hour)) }, OK, "see the warnings"},
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-2 * day)) }, OK, "All is well"},
+		{func(a, _ *Node) { a.TakenBack = new(now.Add(-time.Hour)) }, OK, "see the warnings"},
+		{func(a, _ *Node) { a.TakenBack = new(now.Add(-2 * day)) }, OK, "All is well"},
 		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},
 		{func(a, _ *Node) { a.Serving = false }, Unhealthy, "cannot lose another node"},
 		{func(a, _ *Node) { a.Complete = false }, Unknown, "If it is etcd or kine, no action is needed. If it is keelson, upgrade it"},

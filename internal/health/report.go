@@ -140,6 +140,7 @@ type Node struct {
 	WriteError   string               `json:"write_error,omitempty"`  // why its latest write to a shared database failed
 	ReadError    string               `json:"read_error,omitempty"`   // why a recent read of values from a shared database failed
 	LostWrites   *time.Time           `json:"lost_writes,omitempty"`  // when it last found that a shared database had lost writes
+	TakenBack    *time.Time           `json:"taken_back,omitempty"`   // the same for deletions and changes of the history
 	FailingJobs  []string             `json:"failing_jobs,omitempty"`
 	Stalled      bool                 `json:"disk_stalled,omitempty"`
 	LazyDegraded bool                 `json:"lazy_sync_degraded,omitempty"`

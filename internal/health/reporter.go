@@ -115,6 +115,7 @@ type Reporter struct {
 	WriteError func() error      // of the latest write, if that was recent
 	ReadError  func() error      // see driver.Roster
 	LostWrites func() *time.Time // see Node.LostWrites
+	TakenBack  func() *time.Time // see Node.TakenBack
 	sighted    atomic.Pointer[sighting]
 
 	// Digest describes this instance's keys at a revision, or at the current one for 0. It returns nil if it lacks that revision.
@@ -310,6 +311,9 @@ func (p *Reporter) read(n *Node) (Metrics, error) {
 	}
 	if p.LostWrites != nil {
 		n.LostWrites = p.LostWrites()
+	}
+	if p.TakenBack != nil {
+		n.TakenBack = p.TakenBack()
 	}
 	if p.WALDisk != nil {
 		n.WALDisk = p.WALDisk()

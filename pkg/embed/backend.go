@@ -56,10 +56,11 @@ type backend struct {
 	reopened    atomic.Int64 // generations but the first, and but that of a new node's first data
 	slowWrites  jobs.Limiter
 
-	now       atomic.Pointer[moment]
-	reopenErr atomic.Pointer[error]     // of the latest attempt, while reopen runs
-	lostAt    atomic.Pointer[time.Time] // when it last found that the database had lost writes
-	purges    *purger.Server
+	now         atomic.Pointer[moment]
+	reopenErr   atomic.Pointer[error]     // of the latest attempt, while reopen runs
+	lostAt      atomic.Pointer[time.Time] // when it last found that the database had lost writes
+	takenBackAt atomic.Pointer[time.Time] // the same for work other than writes
+	purges      *purger.Server
 
 	keeping, working *jobs.Group // nil until run
 }
@@ -258,6 +259,11 @@ func (b *backend) logFailure(cause error) {
 	if errors.Is(cause, eventlog.ErrLost) {
 		b.lostAt.Store(new(time.Now().UTC()))
 		log.Error("the database has lost acknowledged writes, as after a failover to a standby that lagged behind, or after a restore. Clients will list again; compare important data with other sources. Unless a restore was the cause, a synchronous standby prevents this")
+		return
+	}
+	if errors.Is(cause, eventlog.ErrTakenBack) {
+		b.takenBackAt.Store(new(time.Now().UTC()))
+		log.Warn("opening the data again, to repeat the work that the database has lost; requests wait meanwhile")
 		return
 	}
 	log.Error("opening the data again; requests wait meanwhile")

@@ -51,7 +51,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }
 		p.WriteError = func() error { return b.jobs.Recent(jobs.Write) }
 		p.ReadError = func() error { return p.Roster().ReadError() }
-		p.LostWrites, p.Digest = b.lostAt.Load, b.digest
+		p.LostWrites, p.TakenBack, p.Digest = b.lostAt.Load, b.takenBackAt.Load, b.digest
 		p.Self.Host = s.set.Host.Name() // instances often have the same name
 	}
 	if b.node != nil {

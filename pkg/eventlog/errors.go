@@ -45,6 +45,10 @@ var (
 	// to a standby that lagged behind. The log can be opened again.
 	ErrLost = errors.New("log: acknowledged batches are lost")
 
+	// ErrTakenBack: a shared log has lost no batch, but other work, such as a deletion. The log can be opened again,
+	// and the work must be repeated.
+	ErrTakenBack = errors.New("the database has taken back a deletion or a change of the history, as in a failover")
+
 	// ErrReplaced: another server has replaced the log's data by newer data. The log must
 	// be opened again.
 	ErrReplaced = errors.New("log: the data was replaced by newer data")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // HistorySQL has the statements that change the history. sharedlog.History reads it.
@@ -148,7 +149,7 @@ func (w *HistoryWriter) edit(ctx context.Context, fn func(archive.Editor) error)
 	l.steps, w.used = w.steps, time.Now()
 	w.mu.Unlock()
 	err = fn(l.EditHistory())
-	if errors.Is(err, errStepLost) { // the caller starts again
+	if errors.Is(err, eventlog.ErrTakenBack) { // the caller starts again
 		w.mu.Lock()
 		w.used = time.Time{}
 		w.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // A crash or a failover takes back the newest commits, of any kind. An append names the batch before it, so it cannot follow one that
@@ -38,8 +39,6 @@ const (
 	// stepInterval is the longest pause between the steps of a server. It bounds how long a lost step goes unnoticed.
 	stepInterval = 30 * time.Second
 )
-
-var errStepLost = errors.New("the database has taken back a deletion or a change of the history, as in a failover; no client's write is lost")
 
 // steps is a sequence of steps.
 type steps struct {
@@ -90,8 +89,8 @@ func (l *Log) tryStep(ctx context.Context, c Conn, fn func(context.Context, Conn
 	if lost, ok := errors.AsType[*sharedlog.LostError](err); ok {
 		return l.failIfLost(lost.Cause)
 	}
-	if errors.Is(err, errStepLost) {
-		return l.Fail(errStepLost)
+	if errors.Is(err, eventlog.ErrTakenBack) {
+		return l.Fail(eventlog.ErrTakenBack)
 	}
 	if err == nil {
 		l.steps.done = l.steps.sent
@@ -123,7 +122,7 @@ func (l *Log) checkPremise(ctx context.Context, c Conn) error {
 	if err := l.countStep(ctx, c); err != nil {
 		return err
 	}
-	return errStepLost
+	return eventlog.ErrTakenBack
 }
 
 // countStep raises the counter in q's transaction.

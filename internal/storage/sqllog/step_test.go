@@ -56,7 +56,7 @@ func TestLostStep(t *testing.T) {
 				log := d.withPuts(t, d.url(d.name))
 				d.disconnect(t) // the harmless twin
 				d.losing(t, func() { testaid.Must(t, step(t, log)) })
-				if err := log.Compact(t.Context(), []int64{2}); !errors.Is(err, eventlog.ErrFailed) || errors.Is(err, eventlog.ErrLost) {
+				if err := log.Compact(t.Context(), []int64{2}); !errors.Is(err, eventlog.ErrTakenBack) || errors.Is(err, eventlog.ErrLost) {
 					t.Errorf("the next step: %v", err)
 				}
 				if d.count(t, "log", "seq = 2") != 1 || !log.Reopens(log.Err()) {
@@ -73,7 +73,7 @@ func TestLostLoad(t *testing.T) {
 		testaid.Must(t, d.withPuts(t, d.url(d.name)).Close())
 		var log eventlog.Log
 		d.losing(t, func() { log = d.load(t, d.url(d.name), testaid.NoLog()) })
-		if err := log.Compact(t.Context(), []int64{1}); !errors.Is(err, eventlog.ErrFailed) {
+		if err := log.Compact(t.Context(), []int64{1}); !errors.Is(err, eventlog.ErrTakenBack) {
 			t.Errorf("the first deletion: %v", err)
 		}
 	})
