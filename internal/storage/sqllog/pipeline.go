@@ -15,8 +15,8 @@ import (
 // Flush is a commit that follows an append in the same round trip, and is still in flight. When it has succeeded, the batch is durable.
 type Flush struct {
 	Done   chan struct{}
-	Err    error // set before Done is closed
-	Cancel func()
+	Err    error  // set before Done is closed
+	Cancel func() // closes the connection; the database continues to wait
 }
 
 // Pipeline implements pipeline.Log, for drivers whose Conn.Append supports Append.Pipelined.
@@ -68,6 +68,9 @@ func (p Pipeline) Await(ctx context.Context, batch *eventlog.Batch) error {
 	}
 	if err != nil {
 		return err
+	}
+	if b.flush != nil && !isClosed(b.flush.Done) {
+		time.AfterFunc(l.Timeout, b.flush.Cancel) // nobody checks it any more, and a lost answer would occupy its connection forever
 	}
 	l.delivered(b.place)
 	l.provisional.removeOldest()

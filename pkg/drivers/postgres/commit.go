@@ -78,7 +78,7 @@ func commit(c *pgx.Conn, fn func() error) error {
 	return &warnedError{s.warning}
 }
 
-// commitAppend is commit for an Append. If fn gives up, the server goes on with the
+// commitAppend is commit for an Append or its flush. If fn gives up, the server continues the
 // statement, and the connection is lost.
 func commitAppend(c *pgx.Conn, fn func() error) error {
 	s := sessionOf(c)

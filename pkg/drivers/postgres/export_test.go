@@ -82,3 +82,10 @@ func (l *Log) ExpectSlowCommits() {
 
 // PendingLock returns the advisory lock that the flush of a position holds.
 func PendingLock(schema string, position int64) int64 { return pendingLock(schema) ^ position }
+
+// Flushes returns how many flushes have a connection.
+func (l *Log) Flushes() int {
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	return len(l.pool.flushes)
+}

@@ -19,6 +19,9 @@ import (
 //	flushBatch               holds no lock that anybody waits for, so it shares its fsync; its connection is busy until then
 //
 // Both run in one session, also behind a pooler, because they end with one Sync message. So no crash can lie between them.
+//
+// A flush that is given up only loses its socket. The database continues to wait and keeps the flush's lock, as it does after this
+// process is killed. A cancel request would free that lock, and the fences of all instances would then wait for the standby.
 
 const (
 	// skipWait makes the transaction of an append commit without waiting, unless an older server may see it: see marker.go.
@@ -29,12 +32,9 @@ const (
 	emitMessage = "pg_logical_emit_message(true, 'keelson', ''::text)"
 
 	// flushBatch returns a row if batch $4 is in the log, up to $3 positions after $2. Its lock tells fences that no client has
-	// seen that position yet.
-	flushBatch = "SELECT pg_try_advisory_xact_lock($1::bigint # position), " + emitMessage + " IS NULL, " + awaited + ` FROM keelson.log
+	// seen that position yet. It waits for the lock, which a fence may be testing at that moment.
+	flushBatch = "SELECT pg_advisory_xact_lock($1::bigint # position), " + emitMessage + " IS NULL, " + awaited + ` FROM keelson.log
 		WHERE position > $2::bigint AND position <= $2::bigint + $3::int AND batch IS NOT NULL AND substring(batch FOR 16) = $4::bytea`
-
-	// flushLimit ends a flush that nobody has canceled.
-	flushLimit = 2 * time.Minute
 )
 
 func pendingLock(schema string) int64 { return advisoryLock("keelson/pending/" + schema) }
@@ -95,7 +95,7 @@ func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) 
 	if err := c.describe(ctx, all); err != nil {
 		return fmt.Errorf("%w: %w", errNotSent, err)
 	}
-	longer, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushLimit)
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, cancel)()
 	pipeline := c.pg.PgConn().StartPipeline(longer)
 	err := c.sendSteps(pipeline, all, len(early))
@@ -112,7 +112,7 @@ func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) 
 	}
 	appended := time.Now()
 	f := &flush{Flush: sqllog.Flush{Done: make(chan struct{}), Cancel: cancel}, finish: func() error {
-		err := commit(c.pg, func() error {
+		err := commitAppend(c.pg, func() error {
 			readErr := c.readSteps(pipeline, late)
 			commitErr := pipeline.Close()
 			return cmp.Or(readErr, commitErr, checkIdle(c.pg))

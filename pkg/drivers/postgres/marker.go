@@ -54,8 +54,7 @@ const (
 		SELECT ` + unawaited
 
 	// tryFlush fails if the server or the role lacks a function that flushes and fences need.
-	tryFlush = "SELECT " + emitMessage + ", pg_try_advisory_xact_lock(0), pg_try_advisory_xact_lock_shared(0), " + unawaited +
-		" WHERE NOT pg_is_in_recovery()"
+	tryFlush = "SELECT " + emitMessage + ", pg_try_advisory_xact_lock_shared(0), " + unawaited + " WHERE NOT pg_is_in_recovery()"
 
 	snapshotFlushLimit = 20 * time.Second
 )

@@ -39,7 +39,7 @@ func TestPipeline(t *testing.T) {
 	for route, params := range routes {
 		for name, test := range map[string]func(*testing.T, *pipes){
 			"shared": testSharedFlush, "dropped": testDropped, "canceled": testCanceledFlush, "proved": testFenceAfterProof,
-			"older": testOlderServer, "snapshot": testSnapshotWaits,
+			"older": testOlderServer, "snapshot": testSnapshotWaits, "abandoned": testFlushGivenUp, "raced": testFlushBesideFence,
 		} {
 			t.Run(route+"/"+name, func(t *testing.T) {
 				server.t = t
