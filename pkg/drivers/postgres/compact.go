@@ -40,7 +40,7 @@ const (
 			INSERT INTO keelson.reader (instance, seq, at) VALUES ($1, $2, now())
 			ON CONFLICT (instance) DO UPDATE SET seq = excluded.seq, at = excluded.at
 		)
-		SELECT count(*), ` + olderServers + `, (SELECT seq FROM keelson.reader WHERE instance = '` + mark + `'),
+		SELECT count(*), ` + olderServers + `, (SELECT seq` + fromMarker + `),
 			CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
 		FROM keelson.reader WHERE instance <> $1 AND at > now() - $3 * interval '1 second'`
 

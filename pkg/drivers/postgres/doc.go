@@ -37,6 +37,6 @@
 // records. Values takes 0.1 ms for one record and 3.6 µs each for many. Tail takes 3.4 µs
 // per record.
 //
-// Statements that join head and kept name the one row of each by its key. Otherwise the
+// Statements that join head and kept name the one row of each by its key, or limit it. Otherwise the
 // planner expects large tables, since these have no statistics.
 package postgres

@@ -25,8 +25,7 @@ import (
 
 const (
 	// skipWait makes the transaction of an append commit without waiting, unless an older server may see it: see marker.go.
-	skipWait = "SELECT " + unawaited + ` WHERE NOT ` + olderServers + `
-		AND EXISTS (SELECT FROM keelson.reader WHERE instance = '` + mark + `' FOR KEY SHARE SKIP LOCKED)`
+	skipWait = "SELECT " + unawaited + " WHERE NOT " + olderServers + " AND EXISTS (SELECT" + fromMarker + " FOR KEY SHARE SKIP LOCKED)"
 
 	// emitMessage writes to the database's log and nowhere else. Only a transaction that has written waits when it commits.
 	emitMessage = "pg_logical_emit_message(true, 'keelson', ''::text)"

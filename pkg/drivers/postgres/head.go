@@ -10,16 +10,20 @@ import (
 )
 
 const (
+	// newestHead reads the index backwards. While a long transaction holds back vacuum, each write leaves a version of the row, and
+	// the newest is on the last page. A lookup by the key would visit the pages of all the others.
+	newestHead = "(SELECT * FROM keelson.head ORDER BY id DESC LIMIT 1) h"
+
 	headColumns = `SELECT h.position, h.seq, h.revision, h.batch, h.epoch, h.fence, h.bytes, k.freed,
 		current_setting('transaction_read_only'), `
-	fromHead = " FROM keelson.head h CROSS JOIN keelson.kept k WHERE h.id = 1 AND k.id = 1"
+	andKept = " CROSS JOIN keelson.kept k WHERE k.id = 1"
 
 	// selectHead says whether commits wait for a standby, which may lack this head.
-	selectHead = headColumns + replicated + fromHead
+	selectHead = headColumns + replicated + " FROM " + newestHead + andKept
 
 	// selectMarkedHead also has the position of the marker and the id of its batch.
-	selectMarkedHead = headColumns + pending + ", coalesce(" + markedAt + ", 0), " +
-		"(SELECT substring(batch FOR 16) FROM keelson.log WHERE position = " + markedAt + " AND batch IS NOT NULL)" + fromHead
+	selectMarkedHead = headColumns + pending + ", coalesce(m.seq, 0), " +
+		"(SELECT substring(batch FOR 16) FROM keelson.log WHERE position = m.seq AND batch IS NOT NULL) FROM " + withMarker + andKept
 
 	updateGuard = "UPDATE keelson.head SET fence = fence + 1 WHERE id = 1 RETURNING fence, " + awaited
 

@@ -21,6 +21,9 @@ import (
 //     first report had locked the marker by then, so its commit precedes that of the second.
 //
 // A server that cannot flush counts as an older one.
+//
+// The marker may lag, since each update leaves a row version. Periodic reports raise it, and so does a reader that had to prove
+// a batch durable. Announcements raise it only where notifications do not arrive: see notify.go.
 
 const (
 	// mark is the name of the marker, and begins the names of instances that know provisional batches.
@@ -28,27 +31,30 @@ const (
 
 	olderServers = "EXISTS (SELECT 1 FROM keelson.reader WHERE left(instance, 1) <> '" + mark + "')"
 
-	// markedAt is NULL without a marker, or if it belongs to data that was replaced. h is the head.
-	markedAt = "(SELECT seq FROM keelson.reader WHERE instance = '" + mark + "' AND seq <= h.position)"
+	// fromMarker finds the newest version of the marker first, like newestHead. With an equality, the planner would ignore the order.
+	fromMarker = " FROM keelson.reader WHERE instance BETWEEN '" + mark + "' AND '" + mark + "' ORDER BY instance DESC LIMIT 1"
+
+	// withMarker is the head h and the marker m. m.seq is NULL without a marker, or if it belongs to data that was replaced.
+	withMarker = newestHead + " LEFT JOIN (SELECT seq" + fromMarker + ") m ON m.seq <= h.position"
 
 	// pending counts the newest batches that no client can have seen, so that a fence need not wait for them. Whoever shows a batch has
 	// first finished a flush at or after it, which frees the lock $1 of that position, or raised the marker. A crash frees all locks.
-	pending = `coalesce((SELECT h.position - p FROM (SELECT generate_series(h.position, ` + markedAt + `, -1) AS p) AS positions
-		WHERE p = ` + markedAt + ` OR pg_try_advisory_xact_lock_shared($1::bigint # p) LIMIT 1), 0)`
+	pending = `coalesce((SELECT h.position - p FROM (SELECT generate_series(h.position, m.seq, -1) AS p) AS positions
+		WHERE p = m.seq OR pg_try_advisory_xact_lock_shared($1::bigint # p) LIMIT 1), 0)`
 
-	selectPending = "SELECT h.position, " + pending + " FROM keelson.head h WHERE h.id = 1"
+	selectPending = "SELECT h.position, " + pending + " FROM " + withMarker
 
 	// raiseMarker records that batch $2 at position $1 is durable, unless the log lacks it. A new marker begins at the head, because
 	// anything may have been shown without one.
 	raiseMarker = `WITH found AS (
-			SELECT position AS head FROM keelson.head WHERE id = 1 AND (position = $1::bigint AND batch = $2::bytea
-				OR $2::bytea = (SELECT substring(batch FOR 16) FROM keelson.log WHERE position = $1::bigint AND batch IS NOT NULL))
+			SELECT position AS head, (SELECT seq` + fromMarker + `) AS marked FROM ` + newestHead + `
+			WHERE position = $1::bigint AND batch = $2::bytea
+				OR $2::bytea = (SELECT substring(batch FOR 16) FROM keelson.log WHERE position = $1::bigint AND batch IS NOT NULL)
 		), raised AS (
-			UPDATE keelson.reader SET seq = $1::bigint FROM found WHERE instance = '` + mark + `'
-				AND (seq < $1::bigint OR NOT EXISTS (SELECT 1 FROM keelson.reader WHERE instance = '` + mark + `' AND seq <= head))
+			UPDATE keelson.reader SET seq = $1::bigint FROM found WHERE instance = '` + mark + `' AND (seq < $1::bigint OR marked > head)
 		), created AS (
 			INSERT INTO keelson.reader (instance, seq, at) SELECT '` + mark + `', head, 'epoch' FROM found
-			WHERE head = $1::bigint AND NOT ` + olderServers + ` AND NOT EXISTS (SELECT 1 FROM keelson.reader WHERE instance = '` + mark + `')
+			WHERE CASE WHEN marked IS NULL AND head = $1::bigint THEN NOT ` + olderServers + ` END
 			ON CONFLICT DO NOTHING
 		)
 		SELECT ` + unawaited
@@ -107,7 +113,7 @@ func (c conn) raiseMarker(ctx context.Context, p sharedlog.Place) error {
 }
 
 // selectUnmarked says whether a snapshot on the primary may have provisional batches.
-const selectUnmarked = "SELECT coalesce(" + markedAt + " < h.position, false) AND NOT pg_is_in_recovery() FROM keelson.head h WHERE id = 1"
+const selectUnmarked = "SELECT coalesce(m.seq < h.position, false) AND NOT pg_is_in_recovery() FROM " + withMarker
 
 // flushSnapshot makes the batches of a snapshot durable before a command reads them. A crash in between ends the snapshot.
 func (in *Inspector) flushSnapshot(ctx context.Context) {

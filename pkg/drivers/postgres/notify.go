@@ -17,9 +17,12 @@ import (
 
 // PostgreSQL commits transactions with a NOTIFY one at a time, on the whole server, and
 // each commit may wait for a standby. So keelson announces a batch after its commit, in
-// another transaction, which raises the marker and waits for nothing. One notification
+// another transaction, which waits for nothing. One notification
 // covers all batches before it. It is sent only if there are other instances. They also
 // poll, so a lost notification only delays them.
+//
+// Where notifications do not arrive, as behind a pooler, the announcement also raises the
+// marker. Otherwise each reader would need a commit to learn that the batch is durable.
 
 const (
 	// notify must not wait for a standby: reading the server's catalog may write to its
@@ -92,7 +95,7 @@ func (l *Log) sendAnnouncements() {
 func (l *Log) sendAnnouncement() error {
 	p := l.core.Durable()
 	payload := fmt.Sprintf("%d %s %d %x", p.Position, l.core.Instance, l.core.Seen().Epoch, p.ID)
-	if !l.sharesFsyncs() {
+	if !l.sharesFsyncs() || l.listening.Load() {
 		return l.sendNotification(payload)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pingTimeout)

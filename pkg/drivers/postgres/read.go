@@ -16,8 +16,8 @@ const (
 	// still exists, the id of batch $1. Without the cast, the server infers a 32-bit $1.
 	selectTail = `SELECT (SELECT current_setting('transaction_read_only') = 'off'), h.position, h.seq, h.epoch, h.fence, k.floor,
 			(SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
-			(SELECT ` + replicated + `), (SELECT coalesce(` + markedAt + `, 0)), r.seq, r.header, r.key, r.value, r.batch
-		FROM keelson.head h CROSS JOIN keelson.kept k LEFT JOIN (
+			(SELECT ` + replicated + `), coalesce(m.seq, 0), r.seq, r.header, r.key, r.value, r.batch
+		FROM ` + withMarker + ` CROSS JOIN keelson.kept k LEFT JOIN (
 			SELECT p.*, sum(coalesce(octet_length(p.value), 0)) OVER (ORDER BY p.seq) - coalesce(octet_length(p.value), 0) AS before
 			FROM (
 				SELECT seq, header, key, value, batch FROM keelson.log
@@ -25,7 +25,7 @@ const (
 				ORDER BY seq LIMIT $3
 			) p
 		) r ON r.before + CASE WHEN $4 THEN coalesce(octet_length(r.value), 0) ELSE 0 END < $5
-		WHERE h.id = 1 AND k.id = 1
+		WHERE k.id = 1
 		ORDER BY r.seq`
 
 	// selectValues returns records in order, and no more once they have $2 bytes. Each
@@ -37,8 +37,8 @@ const (
 			SELECT seq, header, key, value,
 				sum(coalesce(octet_length(value), 0)) OVER (ORDER BY seq) - coalesce(octet_length(value), 0) AS before
 			FROM keelson.log WHERE seq = ANY($1)
-		) r CROSS JOIN keelson.head h
-		WHERE r.before < $2 AND h.id = 1
+		) r CROSS JOIN ` + newestHead + `
+		WHERE r.before < $2
 		ORDER BY r.seq`
 
 	selectMissing = `SELECT k.floor, h.seq, (SELECT count(*) FROM keelson.log WHERE seq = ANY($1))
