@@ -308,7 +308,7 @@ type Log interface {
 	// Until the Scan is closed, Compact and Defragment may wait. A second Scan does not
 	// wait, unless Scans have held up Compact or Defragment for minutes, or several
 	// Scans are open. If another server deletes records of a shared log meanwhile, the
-	// Scan still shows them.
+	// Scan still shows them. A shared log may call begin again; only the last call counts.
 	Scan(ctx context.Context, begin func(head Position) (through int64, err error)) (Scan, error)
 
 	// Size returns the space that the log takes. It is cheap enough to call for every

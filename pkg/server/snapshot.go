@@ -83,7 +83,8 @@ func (s *maintenanceServer) sendSnapshot(ctx context.Context, out *blobStream) (
 		if s.snapshots.failureLog.allow(1, 10*time.Second) {
 			s.log.WithError(err).Warn("cannot begin a snapshot")
 		}
-		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // the log lacks a connection; clients would retry Unavailable
+		// The log lacks a connection or its standby. Clients would retry Unavailable.
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 			return status.Error(codes.FailedPrecondition, "keelson: "+err.Error())
 		}
 		return err

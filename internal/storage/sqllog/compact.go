@@ -64,7 +64,7 @@ func (l *Log) Behind(ctx context.Context, patient bool) (seq int64, err error) {
 
 // Report stores how far this instance has read.
 func (l *Log) Report(ctx context.Context, durable bool) error {
-	seq := l.Seen().Given.Seq
+	seq := l.durableSeq()
 	return l.try(ctx, func(ctx context.Context, c Conn) error {
 		others, err := c.Report(ctx, seq, durable)
 		if err == nil {
@@ -140,5 +140,5 @@ func (l *Log) reportLoop(ctx context.Context) {
 		} else if l.Check() == nil && !errors.Is(err, l.ErrUnavailable) {
 			l.Logger.WithError(err).Warn("cannot publish this instance's read position to other instances")
 		}
-	}, func() { l.bestEffort(ctx, l.SQL.Leave, l.Instance) }) // else the report soon expires
+	}, func() { l.leave(ctx) }) // else the report soon expires
 }

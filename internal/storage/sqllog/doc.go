@@ -29,6 +29,8 @@
 // round trip then waits (pipeline.go). Until a flush, an announcement or a commit of the reader has shown that a batch is durable,
 // Tail does not return it, and losing it is no loss. The committer gets such batches from its turns and rebases, and awaits each.
 //
+// Snapshots contain only durable batches (durable.go).
+//
 // # Turns
 //
 // The loser of that comparison must read before it tries again, so it would lose to a busy

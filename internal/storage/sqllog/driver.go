@@ -59,7 +59,8 @@ type SQL struct {
 	ClusterID     string // -> the ID; empty if not set yet, NULL if an old release made the tables
 	InitClusterID string // ID; sets it if it is empty
 	Release       string // instance; frees the lessor row, unless it is free already
-	Leave         string // instance; deletes its report
+	Leave         string // seq, instance; updates its report, and dates it back so far that it is pruned
+	Reported      string // -> the highest seq, up to the head, that instances have recorded as durable
 	Prune         string // deletes old reports; empty if Conn.Report does
 	Unsafe        string // -> the ALTERs for tables that are not crash-safe or not replicated; empty if none
 	Unindexed     string // -> one row for each missing primary key or index: the statement that creates it

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync"
 
@@ -25,12 +26,14 @@ type Inspector struct {
 	log   *Log
 	q     Querier
 	close func() error
+
+	through int64 // seq; see KeepDurable
 }
 
 // Inspect returns an Inspector for the snapshot q, which end closes.
 func (l *Log) Inspect(q Querier, end func() error) *Inspector {
 	s := liveSnapshot{q, KeepAlive(q)}
-	return &Inspector{l, s, func() error { s.Stop(); return end() }}
+	return &Inspector{l, s, func() error { s.Stop(); return end() }, math.MaxInt64}
 }
 
 // Subject is a snapshot for Check, with what its driver knows.
@@ -194,7 +197,21 @@ func (in *Inspector) savepoint(ctx context.Context, fn func() error) error {
 }
 
 // Ask runs a query of the driver on in. Its error does not abort the snapshot.
-func Ask(ctx context.Context, in *Inspector, sql string) Row { return in.queryRow(ctx, sql) }
+func Ask(ctx context.Context, in *Inspector, sql string, args ...any) Row {
+	return Peek(ctx, in.q, sql, args...)
+}
+
+// Peek runs a query in the transaction of q, and then releases the locks that the query has taken.
+func Peek(ctx context.Context, q Querier, sql string, args ...any) Row {
+	return RowFunc(func(dest ...any) error {
+		if err := q.Exec(ctx, "SAVEPOINT peek"); err != nil {
+			return err
+		}
+		err := q.QueryRow(ctx, sql, args...).Scan(dest...)
+		undoErr := q.Exec(ctx, "ROLLBACK TO SAVEPOINT peek")
+		return cmp.Or(err, undoErr)
+	})
+}
 
 // queryRow runs a query in a savepoint.
 func (in *Inspector) queryRow(ctx context.Context, sql string, args ...any) Row {
@@ -233,13 +250,14 @@ func (in *Inspector) Damage(err error) bool {
 // Load implements sharedlog.Snapshot.
 func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	var ld loader
-	if err := in.log.load(ctx, in.q, &ld, fn); err != nil {
+	kept := prefix{through: in.through, fn: fn}
+	if err := in.log.load(ctx, in.q, &ld, kept.add); err != nil {
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, cmp.Or(in.log.hiddenRows(ctx, in.q), in.log.Errors.Wrap(err)))
 	}
 	if ld.head.Guard&Retired != 0 && ctx.Value(readRetired{}) == nil {
 		return eventlog.Head{}, ErrRetiredSource
 	}
-	return ld.Result(), nil
+	return kept.head(ld.Result()), nil
 }
 
 // Scan implements sharedlog.Snapshot.

@@ -46,7 +46,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", l.Database, err)
 	}
 	if ld.head.Guard&Retired != 0 {
-		l.bestEffort(ctx, l.SQL.Leave, l.Instance) // else an export would take this instance for a running one
+		l.leave(ctx) // else an export would take this instance for a running one
 		return eventlog.Head{}, l.Fail(errRetired)
 	}
 	if ld.Head.Position == 0 {

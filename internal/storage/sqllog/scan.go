@@ -5,7 +5,9 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -14,6 +16,9 @@ const (
 	MaxScans = 4
 
 	scanRows = 1000 // per page
+
+	// holdLimit is how long a Scan waits for a compaction, before it suspects that its commit waits for a standby.
+	holdLimit = 2 * time.Second
 )
 
 // errNoConnection is a timeout and not ErrUnavailable, which clients retry at once: each attempt
@@ -28,6 +33,7 @@ type scan struct {
 	through  int64   // seq
 	snapshot Querier // nil after Close
 	end      func()  // ends the snapshot; nil if it belongs to the caller
+	release  func()  // frees its slot among the open Scans; nil if it has none
 }
 
 // Scan implements eventlog.Log. Compaction is held off until the snapshot has begun, so that
@@ -36,7 +42,7 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 	if err := l.acquire(ctx, l.scans); err != nil {
 		return nil, err
 	}
-	s := &scan{log: l, end: func() { <-l.scans }}
+	s := &scan{log: l, release: func() { <-l.scans }}
 	defer func() {
 		if err != nil {
 			_ = s.Close() // never fails
@@ -50,11 +56,14 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 	defer cancel()
 	defer l.watchLocks()()
 	var refused error
-	err = l.Pool.HoldCompaction(bounded, func(head eventlog.Position) error {
-		if s.through, refused = begin(head); refused != nil {
-			return refused
+	err = s.start(bounded, func(head eventlog.Position) error {
+		if s.through, refused = begin(head); refused == nil {
+			return s.begin(bounded)
 		}
-		return s.begin(bounded)
+		if confirmed := max(l.Seen().Given.Position, l.Durable().Position); confirmed < head && l.Ready(ctx) == nil {
+			refused = advice.Tag(errUnconfirmed, refused)
+		}
+		return refused
 	})
 	switch {
 	case refused != nil:
@@ -63,6 +72,45 @@ func (l *Log) Scan(ctx context.Context, begin func(eventlog.Position) (int64, er
 		return nil, l.scanError(ctx, l.unlessHidden(ctx, err))
 	}
 	return s, nil
+}
+
+// start calls open, which opens the snapshot, so that no record is deleted between the read of the head and the snapshot.
+//
+// It prefers the lock, without which a busy compaction would make every attempt fail. But a commit that waits for a standby keeps
+// that lock for the whole outage. Nothing is deleted meanwhile, which is enough if the snapshot shows it.
+func (s *scan) start(ctx context.Context, open func(head eventlog.Position) error) error {
+	l := s.log
+	if held, err := l.tryHold(ctx, open); held || !errors.Is(err, context.Canceled) && !l.Errors.Class(err).Transient {
+		return err
+	}
+	before, err := l.queryHead(ctx)
+	if err != nil {
+		return err
+	}
+	if err := open(before.Position - before.Pending); err != nil {
+		return err
+	}
+	after, err := scanCounters(s.snapshot.QueryRow(ctx, l.SQL.Counters))
+	if err != nil || after.Freed == before.Freed {
+		return err
+	}
+	s.endSnapshot()
+	return l.Pool.HoldCompaction(ctx, open)
+}
+
+// tryHold is Pool.HoldCompaction, but waits for the lock only for holdLimit. It reports whether it has called fn.
+func (l *Log) tryHold(ctx context.Context, fn func(head eventlog.Position) error) (held bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	limit := time.AfterFunc(holdLimit, cancel)
+	defer limit.Stop()
+	err = l.Pool.HoldCompaction(ctx, func(head eventlog.Position) error {
+		if held = limit.Stop(); !held {
+			return context.Canceled
+		}
+		return fn(head)
+	})
+	return held, err
 }
 
 // Scanning reports whether a Scan is open.
@@ -96,7 +144,7 @@ func (s *scan) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.snapshot, s.end = q, func() { end(); <-l.scans }
+	s.snapshot, s.end = q, end
 	if err := l.hiddenRecords(ctx, q); err != nil {
 		return err
 	}
@@ -149,9 +197,17 @@ func (s *scan) page(ctx context.Context, p *eventlog.Page, from int64) error {
 
 // Close implements eventlog.Scan.
 func (s *scan) Close() error {
+	s.endSnapshot()
+	if s.release != nil {
+		s.release()
+	}
+	s.release = nil
+	return nil
+}
+
+func (s *scan) endSnapshot() {
 	if s.end != nil {
 		s.end()
 	}
 	s.snapshot, s.end = nil, nil
-	return nil
 }

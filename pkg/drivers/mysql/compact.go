@@ -26,7 +26,7 @@ const (
 
 	// pruneReaders deletes the reports of instances that ended long ago.
 	pruneReaders = "DELETE FROM keelson_reader WHERE at < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR"
-	deleteReader = "DELETE FROM keelson_reader WHERE instance = ?"
+	leaveReader  = "UPDATE keelson_reader SET seq = ?, at = UTC_TIMESTAMP(6) - INTERVAL 1 DAY WHERE instance = ?"
 
 	deleteFuture = "DELETE FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) + INTERVAL ? SECOND"
 	selectBehind = "SELECT COALESCE(MIN(seq), 9223372036854775807) FROM keelson_reader WHERE instance <> ? AND at > UTC_TIMESTAMP(6) - INTERVAL ? SECOND"

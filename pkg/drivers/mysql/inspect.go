@@ -27,7 +27,10 @@ var errNoVersion = errors.New("mysql: keelson_log has records, but the table kee
 // looks for damage. It sees one state of the data, while instances may run. It changes
 // nothing, so a user who may only SELECT is enough, and so is a replica. It is used by
 // one goroutine.
-type Inspector struct{ *inspector }
+type Inspector struct {
+	*inspector
+	log *Log
+}
 
 type inspector = sqllog.Inspector
 
@@ -40,7 +43,7 @@ func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector,
 	if err != nil {
 		return nil, err
 	}
-	return &Inspector{c.l.core.Inspect(c, c.closeLog)}, nil
+	return &Inspector{c.l.core.Inspect(c, c.closeLog), c.l}, nil
 }
 
 // openSnapshot begins a snapshot of existing data, which closeLog ends.

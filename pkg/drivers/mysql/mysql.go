@@ -103,11 +103,11 @@ func newLog(set *settings, opt Options) *Log {
 		Pool: pool{l}, Hosts: &c.selector, Monitor: &c.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
-			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader, Prune: pruneReaders,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: leaveReader, Prune: pruneReaders,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectNotInnoDB, Unindexed: selectUnindexed, LessorTaken: selectTaken, HadLessor: selectHadLessor, Importing: selectMark,
-			Replica: "SELECT NOT " + writable, Mark: selectCompaction,
+			Replica: "SELECT NOT " + writable, Mark: selectCompaction, Reported: selectReported,
 			NewLessor: "INSERT INTO `" + set.database + "`.keelson_lessor VALUES (1, '', UTC_TIMESTAMP(6), 0)",
 			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},

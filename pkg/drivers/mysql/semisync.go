@@ -79,9 +79,7 @@ func (p *preparedConn) semiSyncStatus(ctx context.Context) (waits bool, stops st
 	if err != nil {
 		return false, "", err
 	}
-	status := func(name string) string {
-		return cmp.Or(has["rpl_semi_sync_source_"+name], has["rpl_semi_sync_master_"+name])
-	}
+	status := func(name string) string { return semiSyncValue(has, name) }
 	waits, stops = isOn(status("status")), status("no_times")
 	commits := strings.TrimSpace(status("yes_tx") + " " + status("no_tx"))
 	if waits && commits != "" && commits == p.semiSyncCommits {
@@ -89,6 +87,11 @@ func (p *preparedConn) semiSyncStatus(ctx context.Context) (waits bool, stops st
 	}
 	p.semiSyncCommits = commits
 	return waits, stops, nil
+}
+
+// semiSyncValue returns a variable or a status of the primary, which has two spellings.
+func semiSyncValue(has map[string]string, name string) string {
+	return cmp.Or(has["rpl_semi_sync_source_"+name], has["rpl_semi_sync_master_"+name])
 }
 
 // confirmCommit follows a commit whose durability counts. After an error, the commit may be lost.

@@ -44,7 +44,9 @@ const (
 			CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
 		FROM keelson.reader WHERE instance <> $1 AND at > now() - $3 * interval '1 second'`
 
-	deleteReader = "DELETE FROM keelson.reader WHERE instance = $1 RETURNING " + unawaited
+	// leaveReader also renames the row, so that it does not count as that of an older server.
+	leaveReader = "UPDATE keelson.reader SET instance = '" + mark + "' || instance, seq = $1, at = 'epoch' WHERE instance = $2 RETURNING " +
+		unawaited
 
 	deleteFuture = "DELETE FROM keelson.reader WHERE instance <> $1 AND at > now() + $2 * interval '1 second'"
 	selectBehind = "SELECT coalesce(min(seq), 9223372036854775807) FROM keelson.reader WHERE instance <> $1 AND at > now() - $2 * interval '1 second'"

@@ -73,16 +73,15 @@ func (p pool) HoldCompaction(ctx context.Context, fn func(eventlog.Position) err
 			if err := c.Exec(ctx, setPatience(heartbeat.Limit())); err != nil {
 				return err
 			}
-			var head, unseen eventlog.Position
-			if err := c.QueryRow(ctx, lockKept).Scan(&head); err != nil {
+			var head eventlog.Position
+			if err := c.QueryRow(ctx, lockKept).Scan(&head, nil); err != nil {
 				return err
 			}
 			if p.l.flushes { // a server deletes only what it has shown
-				if err := c.QueryRow(ctx, selectPending, pendingLock(p.l.set.schema)).Scan(&head, &unseen); err != nil {
+				if err := sqllog.Peek(ctx, c, selectFence, pendingLock(p.l.set.schema)).Scan(&head); err != nil {
 					return err
 				}
 			}
-			head -= unseen
 			return sqllog.WhileAlive(ctx, c, func() error { return fn(head) })
 		})
 	})

@@ -31,8 +31,9 @@ const (
 // max_standby_streaming_delay.
 type Inspector struct {
 	*inspector
-	log     *Log
-	version int // of the schema
+	log         *Log
+	version     int // of the schema
+	distributed bool
 }
 
 type inspector = sqllog.Inspector
@@ -72,7 +73,7 @@ func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector,
 		return nil, fmt.Errorf("inspect %s: %w", set, err)
 	}
 	l.warnOfSearchPath()
-	return &Inspector{l.core.Inspect(conn{c, l}, func() error { disconnect(c); return nil }), l, version}, nil
+	return &Inspector{l.core.Inspect(conn{c, l}, func() error { disconnect(c); return nil }), l, version, isDistributed(c)}, nil
 }
 
 func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, err error) {
@@ -96,6 +97,8 @@ func OpenReadOnly(ctx context.Context, url string) (*sharedlog.ReadOnly, error) 
 	if err != nil {
 		return nil, err
 	}
-	in.flushSnapshot(ctx)
+	if err := in.keepDurable(ctx); err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
 	return &sharedlog.ReadOnly{Reads: in}, nil
 }

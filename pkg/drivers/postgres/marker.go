@@ -2,13 +2,9 @@ package postgres
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
@@ -42,7 +38,7 @@ const (
 	pending = `coalesce((SELECT h.position - p FROM (SELECT generate_series(h.position, m.seq, -1) AS p) AS positions
 		WHERE p = m.seq OR pg_try_advisory_xact_lock_shared($1::bigint # p) LIMIT 1), 0)`
 
-	selectPending = "SELECT h.position, " + pending + " FROM " + withMarker
+	selectFence = "SELECT h.position - " + pending + " FROM " + withMarker
 
 	// raiseMarker records that batch $2 at position $1 is durable, unless the log lacks it. A new marker begins at the head, because
 	// anything may have been shown without one.
@@ -61,14 +57,12 @@ const (
 
 	// tryFlush fails if the server or the role lacks a function that flushes and fences need.
 	tryFlush = "SELECT " + emitMessage + ", pg_try_advisory_xact_lock_shared(0), " + unawaited + " WHERE NOT pg_is_in_recovery()"
-
-	snapshotFlushLimit = 20 * time.Second
 )
 
 // checkFlushes decides whether this instance knows provisional batches. It must precede the first report.
 func (l *Log) checkFlushes(ctx context.Context, c *pgx.Conn) error {
 	simple := c.Config().DefaultQueryExecMode == pgx.QueryExecModeSimpleProtocol
-	if simple || isCockroach(c) || isYugabyte(c.PgConn().ParameterStatus("server_version")) {
+	if simple || isDistributed(c) {
 		return nil
 	}
 	_, err := c.PgConn().Exec(ctx, tryFlush).ReadAll()
@@ -110,38 +104,4 @@ func (c conn) raiseMarker(ctx context.Context, p sharedlog.Place) error {
 		return nil
 	}
 	return c.Exec(ctx, raiseMarker, int64(p.Position), p.HeadID())
-}
-
-// selectUnmarked says whether a snapshot on the primary may have provisional batches.
-const selectUnmarked = "SELECT coalesce(m.seq < h.position, false) AND NOT pg_is_in_recovery() FROM " + withMarker
-
-// flushSnapshot makes the batches of a snapshot durable before a command reads them. A crash in between ends the snapshot.
-func (in *Inspector) flushSnapshot(ctx context.Context) {
-	var unmarked bool
-	if sqllog.Ask(ctx, in.inspector, selectUnmarked).Scan(&unmarked) != nil || !unmarked { // the reader reports damage
-		return
-	}
-	if err := in.log.flushAlone(ctx); err != nil {
-		in.log.logger.WithError(err).Warn("the database has not confirmed that its newest writes are durable, so these data may include " +
-			"writes that were never acknowledged")
-	}
-}
-
-// flushAlone commits on a connection of its own. A backup must remain possible while the standby is down, hence the limit.
-func (l *Log) flushAlone(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, snapshotFlushLimit)
-	defer cancel()
-	c, err := l.set.connect(ctx)
-	if err != nil {
-		return fmt.Errorf("open a second connection: %w", err)
-	}
-	defer disconnect(c)
-	err = commit(c, func() error {
-		_, err := c.PgConn().Exec(ctx, "SELECT "+emitMessage+", "+awaited).ReadAll()
-		return err
-	})
-	if errors.Is(err, context.DeadlineExceeded) {
-		return suspectStandby(err)
-	}
-	return err
 }

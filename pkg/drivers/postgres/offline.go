@@ -34,7 +34,9 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if err != nil {
 		return nil, err
 	}
-	in.flushSnapshot(ctx)
+	if err := in.keepDurable(ctx); err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
 	return sqllog.NewSource(ctx, in.inspector, logger)
 }
 

@@ -39,7 +39,8 @@ func TestPipeline(t *testing.T) {
 	for route, params := range routes {
 		for name, test := range map[string]func(*testing.T, *pipes){
 			"shared": testSharedFlush, "dropped": testDropped, "canceled": testCanceledFlush, "proved": testFenceAfterProof,
-			"older": testOlderServer, "snapshot": testSnapshotWaits, "abandoned": testFlushGivenUp, "raced": testFlushBesideFence,
+			"older": testOlderServer, "abandoned": testFlushGivenUp, "raced": testFlushBesideFence,
+			"snapshot": testSnapshotOmitsPending, "exposed": testSnapshotWaits, "starting": testStartReportsNothing,
 		} {
 			t.Run(route+"/"+name, func(t *testing.T) {
 				server.t = t
@@ -263,26 +264,6 @@ func testOlderServer(t *testing.T, p *pipes) {
 	testaid.Must(t, a.Send(ctx, putAt(3, "b")))
 	p.awaitFlushes(1, "emit_message")
 	p.standby(true)
-}
-
-// testSnapshotWaits: a command that reads the database itself shows no provisional batch either.
-func testSnapshotWaits(t *testing.T, p *pipes) {
-	a := p.load()
-	p.standby(false)
-	testaid.Must(t, a.Send(t.Context(), putAt(2, "a")))
-	done := start(func() error {
-		log, err := postgres.OpenReadOnly(t.Context(), p.url())
-		if err != nil {
-			return err
-		}
-		return log.Close()
-	})
-	p.awaitFlushes(2, "emit_message")
-	if len(done) > 0 {
-		t.Fatalf("the snapshot has not waited: %v", <-done)
-	}
-	p.standby(true)
-	testaid.Must(t, <-done)
 }
 
 // TestNoRightToFlush: a role that may not write logical messages waits in its appends, whenever it has lost that right.

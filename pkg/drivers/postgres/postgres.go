@@ -131,12 +131,12 @@ func newLog(set *settings, opt Options) *Log {
 		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},
 		SQL: sqllog.SQL{
 			Counters: selectCounters, Lineage: selectLineage, Load: selectLoad, Scan: selectScan, Missing: selectMissing, Batches: selectBatches,
-			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: deleteReader,
+			Size: selectSize, LockHead: lockHead, NewEpoch: updateEpoch, Release: releaseLessor, Leave: leaveReader,
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectUnlogged(set.schema), Unindexed: selectUnindexed(set.schema),
 			Hidden: selectHidden(set.schema), Complete: selectComplete, LessorTaken: selectTaken, HadLessor: selectHadLessor,
-			Replica: "SELECT pg_is_in_recovery()", Mark: selectCompaction,
+			Replica: "SELECT pg_is_in_recovery()", Mark: selectCompaction, Reported: selectReported,
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
@@ -177,5 +177,10 @@ func (l *Log) checkServer(ctx context.Context, c *pgx.Conn) error {
 }
 
 func isCockroach(c *pgx.Conn) bool { return c.PgConn().ParameterStatus("crdb_version") != "" }
+
+// isDistributed reports whether the database replicates each commit before it shows it.
+func isDistributed(c *pgx.Conn) bool {
+	return isCockroach(c) || isYugabyte(c.PgConn().ParameterStatus("server_version"))
+}
 
 func isYugabyte(version string) bool { return strings.Contains(version, "-YB-") }

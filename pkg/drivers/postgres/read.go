@@ -53,8 +53,8 @@ const (
 
 	selectCompaction = "SELECT seq, header FROM keelson.log WHERE get_byte(header, 1) = 5 ORDER BY seq DESC LIMIT 1" // 5 is eventlog.KindCompact
 
-	// lockKept makes every Compact of any instance wait before it commits.
-	lockKept = `SELECT h.position FROM keelson.head h CROSS JOIN keelson.kept k
+	// lockKept makes every Compact of any instance wait before it commits. A row lock is a write, whose commit would wait for the standby.
+	lockKept = `SELECT h.position, ` + unawaited + ` FROM keelson.head h CROSS JOIN keelson.kept k
 		WHERE h.id = 1 AND k.id = 1 FOR SHARE OF k`
 
 	// selectLineage tells whether the log is still the one that was read before.
