@@ -26,6 +26,7 @@ func (l *Log) with(ctx context.Context, fn func(*pgx.Conn) error) error {
 	err := l.pool.with(ctx, func(c *pgx.Conn) error {
 		connected = true
 		err := fn(c)
+		l.noteIfDropped(ctx, c)
 		if isCode(err, codeStatementName) || isCode(err, codeStatementExists) {
 			l.set.proxied.Store(true)
 		}

@@ -15,7 +15,8 @@
 //
 // # Poolers
 //
-// Outside a transaction, nothing depends on the server's session (proxy.go, session.go).
+// Outside a transaction, nothing depends on the server's session (proxy.go, session.go). Statements that a pooler drops do not pile up
+// in the database (stall.go).
 //
 // # Durability
 //

@@ -89,3 +89,11 @@ func (l *Log) Flushes() int {
 	defer l.pool.mu.Unlock()
 	return len(l.pool.flushes)
 }
+
+// DropStatement loses a connection during a statement.
+func (l *Log) DropStatement(ctx context.Context) {
+	_ = pool{l}.With(ctx, func(c sqllog.Conn) error { return c.Exec(ctx, "SELECT pg_terminate_backend(pg_backend_pid())") })
+}
+
+// Given returns the position of the last batch that the caller has got.
+func (l *Log) Given() eventlog.Position { return l.core.Seen().Given.Position }

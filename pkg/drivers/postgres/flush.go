@@ -88,6 +88,9 @@ func (f *flush) end() {
 
 // sendAndFlush sends steps, which append a and commit, and then the flush. If it returns nil, the session has that flush.
 func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) error {
+	if err := c.checkStall(ctx, steps); err != nil {
+		return err
+	}
 	args := []any{pendingLock(c.l.set.schema), int64(a.Base.Position), rebase.MaxPositions, a.Place.ID[:]}
 	early, late := c.avoidJIT(steps), c.avoidJIT([]step{{c.l.qualify(flushBatch), args, scanOne(nil, nil, nil)}})
 	all := slices.Concat(early, late)
@@ -120,6 +123,7 @@ func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) 
 			c.l.commitTimes.note(time.Since(appended))
 		}
 		c.l.noteFlushError(err)
+		c.l.noteIfDropped(longer, c.pg)
 		return err
 	}}
 	sessionOf(c.pg).flush, a.Flush = f, &f.Flush

@@ -35,6 +35,9 @@ func (c conn) needsBatch(query string, args []any) bool {
 
 // send runs the statements of one transaction, or of a part of it, in one round trip.
 func (c conn) send(ctx context.Context, steps ...step) error {
+	if err := c.checkStall(ctx, steps); err != nil {
+		return err
+	}
 	return c.pg.SendBatch(ctx, batchOf(c.avoidJIT(steps))).Close()
 }
 

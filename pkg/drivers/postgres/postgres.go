@@ -62,6 +62,8 @@ type Log struct {
 	besideOlder atomic.Bool // another instance does not
 	denied      atomic.Bool // the role has lost the right to flush
 	commitTimes commitTimes
+
+	dropped atomic.Pointer[time.Time] // when a connection was last lost; nil once no commit from before waits: see stall.go
 }
 
 type operations = sqllog.Operations
@@ -126,6 +128,7 @@ func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
 	l := &Log{opt: opt, set: set, logger: logger, commitTimes: commitTimes{slow: slowFlushes}}
+	l.dropped.Store(new(time.Now()))
 	conns := int(set.pool.MaxConns)
 	l.core = sqllog.New(sqllog.Config{
 		Pool: pool{l}, Hosts: &set.selector, Monitor: &set.monitor, Errors: classifier{}, Commits: commits{l},

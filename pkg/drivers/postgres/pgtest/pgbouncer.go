@@ -15,7 +15,7 @@ import (
 // "transaction" with a reset after each transaction, so that any use of session state fails.
 // PgBouncer is not configured to ignore any client parameters. The test is skipped if
 // PgBouncer is not installed.
-func PgBouncer(t testing.TB, server *Server, mode string) string {
+func PgBouncer(t testing.TB, server *Server, mode string, settings ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("pgbouncer"); err != nil {
 		tier.NoDatabase(t, "PgBouncer is not installed: install pgbouncer")
@@ -23,7 +23,9 @@ func PgBouncer(t testing.TB, server *Server, mode string) string {
 	if mode == "discard" {
 		mode = "transaction\nserver_reset_query_always = 1"
 	}
-	pooler, err := server.db.StartPgBouncer("* = password="+Password, "pool_mode = "+mode, "default_pool_size = 4", "max_client_conn = 200")
+	// Of several values for a setting, the last one counts.
+	settings = append([]string{"pool_mode = " + mode, "default_pool_size = 4", "max_client_conn = 200"}, settings...)
+	pooler, err := server.db.StartPgBouncer("* = password="+Password, settings...)
 	if err != nil {
 		t.Fatal(err)
 	}
