@@ -21,8 +21,8 @@ CLUSTER_RELEASES = $(sort $(shell sed -n -E $(if $(filter gate,$(KEELSON_TIER)),
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni servers \
-	simulation upstream
+JOBS := argocd browser controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni promotions \
+	servers simulation upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -119,6 +119,9 @@ k0s:
 
 galera:
 	$(GOTEST) -parallel 2 -timeout 3h $(call marked,$@) ./postgres
+
+promotions:
+	$(GOTEST) -parallel 4 -timeout 3h $(call marked,$@) ./postgres
 
 simulation:
 	cd .. && $(GOTEST) -timeout 3h $(call marked,$@) ./internal/simulation

@@ -12,4 +12,4 @@ jobs:
       jobs: >-
         ["upstream", "kubernetes", "releases", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
         "k0s", "node", "noise", "patroni", "argocd", "flux", "controlplanes", "browser", "gray", "failovers", "simulation",
-        "conformance"]
+        "promotions", "conformance"]
