@@ -22,9 +22,9 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -181,7 +181,7 @@ func (s *shippedStore) Start(day int) {
 }
 
 func (s *shippedStore) await(done func(last continuous.Timeline) bool) {
-	bucket, err := objstore.Open(s.Location, backup.S3Options{})
+	bucket, err := objstore.Open(s.Location, s3config.Options{})
 	testaid.Must(s.T, err)
 	testaid.Eventually(s.T, "the backup is current", func() bool {
 		b, err := continuous.Open(s.T.Context(), bucket, agekey.Keys{})

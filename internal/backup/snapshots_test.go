@@ -10,10 +10,10 @@ import (
 	_ "time/tzdata"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
@@ -114,12 +114,12 @@ func TestSaveOfNode(t *testing.T) {
 		}
 	}
 	run("first")
-	old, err := os.ReadFile(filepath.Join(data, sqlite.FileName))
+	old, err := os.ReadFile(filepath.Join(data, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}
 	run("second", "third")
-	if err := os.WriteFile(filepath.Join(data, sqlite.FileName), old, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(data, layout.Database), old, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"snapshot", "save", file, "--data-dir=" + data}, {"export", "--from=" + data, "--to=" + file}} {

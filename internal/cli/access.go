@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -184,7 +185,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd Caller, p Location) (*etcd
 		if file != nil {
 			err = errors.Join(err, file.Close())
 		}
-		if errors.Is(err, backup.ErrUsage) {
+		if errors.Is(err, objstore.ErrUsage) {
 			return nil, config.Usagef("%s", err)
 		}
 		return nil, err

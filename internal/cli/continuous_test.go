@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // A failed listing is an error, unless the location is an object that can be read.
@@ -32,7 +32,7 @@ func TestFindBackupsWithoutListing(t *testing.T) {
 	defer server.Close()
 	t.Setenv("AWS_ACCESS_KEY_ID", "a")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "b")
-	ctx := context.WithValue(t.Context(), s3Key{}, backup.S3Options{Endpoint: server.URL, Region: "us-east-1"})
+	ctx := context.WithValue(t.Context(), s3Key{}, s3config.Options{Endpoint: server.URL, Region: "us-east-1"})
 	if _, err := FindBackups(ctx, new(cobra.Command), "s3://backups/object"); err != nil {
 		t.Errorf("an object: %v", err)
 	}

@@ -12,9 +12,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -40,12 +41,12 @@ const (
 // Location is where a command reads or writes data. The help calls it a place.
 type Location struct {
 	Kind    Kind
-	Address string            // URL or path; empty for KindData
-	Data    datastore.Offline // nil except for KindData
+	Address string         // URL or path; empty for KindData
+	Data    driver.Offline // nil except for KindData
 }
 
 // DataLocation returns the location of keelson's own data.
-func DataLocation(data datastore.Offline) Location { return Location{Kind: KindData, Data: data} }
+func DataLocation(data driver.Offline) Location { return Location{Kind: KindData, Data: data} }
 
 // urlLogin matches the start of a URL up to the end of its user and password, also in a list of URLs.
 var urlLogin = regexp.MustCompile(`(https?://)(?:/?[^/])*@`)
@@ -216,12 +217,12 @@ func (p Location) TempDir() snapshot.Aside { return snapshot.Aside{Beside: p.Dir
 const RowBytes = 64
 
 // CheckSpace returns an error if there is not enough space at p.
-func (p Location) CheckSpace(s snapshot.State) error {
+func (p Location) CheckSpace(s mvcc.State) error {
 	if p.Directory() == "" {
 		return nil
 	}
 	needed := s.Bytes + RowBytes*s.Records
-	if left, err := os.Lstat(filepath.Join(p.Directory(), sqlitefile.DatabaseName+".new")); err == nil && p.Kind == KindData {
+	if left, err := os.Lstat(filepath.Join(p.Directory(), layout.Database+".new")); err == nil && p.Kind == KindData {
 		needed -= left.Size() // of a killed import, which the next one removes first
 	}
 	err := durable.CheckRoom(p.Directory(), needed, 0)
@@ -232,7 +233,7 @@ func (p Location) CheckSpace(s snapshot.State) error {
 }
 
 // Target returns the target that writes keelson's data at p.
-func (p Location) Target(cfg *datastore.Config, replace bool) (datalog.Target, error) {
+func (p Location) Target(cfg *driver.Config, replace bool) (datalog.Target, error) {
 	if p.Kind != KindData {
 		return nil, config.Usagef("%s is not a place for keelson's data: name a data directory or a datastore's URL, such as postgres://…", p)
 	}

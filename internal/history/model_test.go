@@ -15,9 +15,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/history"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -105,9 +105,9 @@ func (m *model) checkVersions(r past.Reader, sel past.Selection, meanwhile func(
 		got, until[key], thinned = got[1:], v.ThinnedUntil, thinned+v.Thinned
 		if strings.HasPrefix(key, "/noisy/") && !want.Deleted {
 			if v.Thinned > 0 {
-				want.Value = []byte(archive.ThinnedValue)
+				want.Value = []byte(pack.ThinnedValue)
 			}
-			if string(v.Before) == archive.ThinnedValue || v.Thinned > 0 {
+			if string(v.Before) == pack.ThinnedValue || v.Thinned > 0 {
 				want.Before = v.Before
 			}
 		}

@@ -93,7 +93,7 @@ func TestBackfillKeepsPurges(t *testing.T) {
 	unmasked, err := NewView(t.Context(), a.blobs, 10)
 	testaid.Must(t, err)
 	testaid.Must(t, unmasked.Records(t.Context(), func(r *eventlog.Record) error {
-		if (string(r.Value) == PurgedValue) != (r.Revision.Main <= 5) {
+		if (string(r.Value) == pack.PurgedValue) != (r.Revision.Main <= 5) {
 			t.Errorf("revision %d is stored as %q", r.Revision.Main, r.Value)
 		}
 		return nil

@@ -184,10 +184,10 @@ func (f *fork) compare(r *eventlog.Record) error {
 	if k.last.Less(r.Revision) {
 		k.last, k.exists = r.Revision, r.Kind == eventlog.KindPut
 	}
-	valueless := string(r.Value) == ThinnedValue || string(r.Value) == PurgedValue || string(r.Value) == LostValue
+	valueless := string(r.Value) == pack.ThinnedValue || string(r.Value) == pack.PurgedValue || string(r.Value) == LostValue
 	k.thinned = k.thinned || valueless
 	switch v, ok := f.versions[r.Revision]; {
-	case ok && v.key == k && (valueless || v.sum == maphash.String(f.seed, PurgedValue) || v.sum == maphash.Bytes(f.seed, r.Value)):
+	case ok && v.key == k && (valueless || v.sum == maphash.String(f.seed, pack.PurgedValue) || v.sum == maphash.Bytes(f.seed, r.Value)):
 		v.shared, v.time = true, cmp.Or(v.time, r.Time)
 		f.versions[r.Revision] = v
 	case r.Revision.Sub == inferredSub:

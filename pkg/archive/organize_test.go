@@ -42,7 +42,7 @@ func (g generated) intact(t *testing.T, blobs Blobs, compacted int64) (found []i
 	testaid.Must(t, view.Records(t.Context(), func(r *eventlog.Record) error {
 		if _, want := g(r.Seq); bytes.Equal(r.Value, want) {
 			found = append(found, r.Seq)
-		} else if string(r.Value) != ThinnedValue {
+		} else if string(r.Value) != pack.ThinnedValue {
 			t.Errorf("record %d has another value", r.Seq)
 		}
 		return nil

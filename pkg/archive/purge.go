@@ -11,9 +11,6 @@ import (
 	"github.com/keelson-io/keelson/internal/format/purge"
 )
 
-// PurgedValue is the value of a record that stands for purged versions.
-const PurgedValue = pack.PurgedValue
-
 // Mask hides the values that purges cover, even if Archive.Purge has not removed them yet.
 func (v *View) Mask(purges purge.List) { v.purges = purges }
 

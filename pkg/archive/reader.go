@@ -164,9 +164,6 @@ func (v *View) OpenPacks(ctx context.Context) (open func(after int64) ([]*pack.P
 	}, r.close
 }
 
-// ThinnedValue is the value of a record that stands for versions which a full history has given up.
-const ThinnedValue = pack.ThinnedValue
-
 // Records calls fn with all records, in no order. Some may come twice. They are valid until fn
 // returns. An error of fn ends it and is returned.
 func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) error {
@@ -194,7 +191,7 @@ func (r *reader) plainRecords(s segment, fn func(*eventlog.Record) error) error 
 			return &DamagedError{s, err}
 		}
 		if record.Kind == eventlog.KindPut && r.purged(record.Key, record.Revision.Main) {
-			record.Value = []byte(PurgedValue)
+			record.Value = []byte(pack.PurgedValue)
 		}
 		if record.Revision.Main <= r.compacted { // otherwise the log has the record, or will have it
 			err = fn(&record)

@@ -19,6 +19,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -58,7 +60,7 @@ func newFixture(t *testing.T, schedule, retention string) *fixture {
 		t.Fatal(err)
 	}
 	f.opt = Options{
-		Schedule: s, Retention: r, Place: Directory(f.dir), Dir: f.dir,
+		Schedule: s, Retention: r, Place: objstore.Directory(f.dir), Dir: f.dir,
 		ID: func(context.Context) (string, error) { return f.id.Load().(string), nil },
 		Write: func(ctx context.Context, path string) (Contents, error) {
 			f.written++
@@ -174,7 +176,7 @@ func TestSchedule(t *testing.T) {
 		"0 0 30 2 *": false, "TZ=0": false, "CRON_TZ=Nowhere/Land @daily": false, "@reboot": false, "\x00": false,
 	} {
 		s, err := ParseSchedule(text)
-		if (err == nil) != ok || err != nil && (!errors.Is(err, ErrUsage) || strings.Contains(err.Error(), "\n")) {
+		if (err == nil) != ok || err != nil && (!errors.Is(err, objstore.ErrUsage) || strings.Contains(err.Error(), "\n")) {
 			t.Errorf("%q: %v", text, err)
 		}
 		if err == nil && (!s.Next(time.Now()).After(time.Now()) || s.String() != text) {
@@ -190,7 +192,7 @@ func TestRetention(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "-1", "d", "0d", "-3d", "-1h", "7 dx", "1y", "99999999999d"} {
-		if r, err := ParseRetention(text); !errors.Is(err, ErrUsage) {
+		if r, err := ParseRetention(text); !errors.Is(err, objstore.ErrUsage) {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
 	}
@@ -371,7 +373,7 @@ func TestRecallsLater(t *testing.T) {
 		f := newFixture(t, "@daily", "0")
 		time.Sleep(2 * time.Hour) // after midnight
 		f.put(t, name(ourID, 1, time.Now().Add(-time.Hour)))
-		f.opt.Place = &unlisted{Directory: Directory(f.dir), until: time.Now().Add(10 * time.Minute)}
+		f.opt.Place = &unlisted{Directory: objstore.Directory(f.dir), until: time.Now().Add(10 * time.Minute)}
 		f.run(t, 20*time.Minute)
 		if age := f.metric(t, "age_seconds"); age != 80*60 || f.logged("could not be listed; trying again") != 1 || f.written != 0 {
 			t.Errorf("%v old, %d written", age, f.written)
@@ -381,7 +383,7 @@ func TestRecallsLater(t *testing.T) {
 
 // unlisted is a Place that cannot be listed before some time.
 type unlisted struct {
-	Directory
+	objstore.Directory
 	until time.Time
 }
 
@@ -469,7 +471,7 @@ func TestMismatch(t *testing.T) {
 			return c, err
 		}
 		f.run(t, time.Minute+time.Second)
-		if got := f.files(t); len(got) != 0 || f.logged(ErrMismatch.Error()) != 1 {
+		if got := f.files(t); len(got) != 0 || f.logged(objstore.ErrMismatch.Error()) != 1 {
 			t.Errorf("%q", got)
 		}
 	})
@@ -615,7 +617,7 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("%q is taken for %q", text, n)
 			}
 		}
-		_, _ = NewS3(S3Options{URL: text})
+		_, _ = objstore.NewS3(s3config.Options{URL: text})
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -15,7 +16,7 @@ func TestFollowerRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower, leader := newFixture(t, "@daily", "7"), newFixture(t, "@daily", "7")
 		place := filepath.Join(leader.dir, "share")
-		follower.opt.Place, leader.opt.Place = Directory(place), Directory(place)
+		follower.opt.Place, leader.opt.Place = objstore.Directory(place), objstore.Directory(place)
 		follower.mine.Store(false)
 		testaid.Must(t, os.WriteFile(place, nil, 0o600))
 		go follower.run(t, 2*day)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // TestFullDisk: if the disk becomes full during a backup, existing backups stay, and
@@ -31,7 +33,7 @@ func TestFullDisk(t *testing.T) {
 	})
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, "@every 1h", "1")
-		f.dir, f.opt.Place, f.opt.Dir, f.opt.Reserve = dir, Directory(dir), dir, 1
+		f.dir, f.opt.Place, f.opt.Dir, f.opt.Reserve = dir, objstore.Directory(dir), dir, 1
 		f.run(t, 2*time.Minute)
 		write := f.opt.Write
 		f.opt.Write = func(_ context.Context, path string) (Contents, error) {

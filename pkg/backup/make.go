@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/space"
 )
@@ -95,7 +96,7 @@ func (b *Backups) make(ctx context.Context) (made inventory.Snapshot, c Contents
 		return made, c, 0, fmt.Errorf("verify the snapshot: %w", err)
 	}
 	if read != c {
-		return made, c, 0, fmt.Errorf("verify the snapshot: %w: wrote %+v, read %+v", ErrMismatch, c, read)
+		return made, c, 0, fmt.Errorf("verify the snapshot: %w: wrote %+v, read %+v", objstore.ErrMismatch, c, read)
 	}
 	info, err := os.Stat(path)
 	if err != nil {

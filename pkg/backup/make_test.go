@@ -5,11 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // stopsAtKeep is a directory whose server shuts down just as a backup has been stored.
 type stopsAtKeep struct {
-	Directory
+	objstore.Directory
 	stop func()
 }
 
@@ -27,7 +29,7 @@ func TestRetentionAtShutdown(t *testing.T) {
 
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		f.opt.Place = stopsAtKeep{Directory(f.dir), stop}
+		f.opt.Place = stopsAtKeep{objstore.Directory(f.dir), stop}
 		f.opt.ID = func(ctx context.Context) (string, error) { return ourID, ctx.Err() }
 		if err := New(f.opt).Run(ctx); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // serve runs a server for three backups. Its oldest version has this revision and time. It
@@ -168,7 +169,7 @@ func TestLostDataWhileUnlisted(t *testing.T) {
 		f := newFixture(t, "@every 1h", "2")
 		f.serve(t, "a", ourID, 2, time.Now())
 		saved := f.regular(t)
-		f.opt.Place = &unlisted{Directory(f.dir), time.Now().Add(90 * time.Minute)}
+		f.opt.Place = &unlisted{objstore.Directory(f.dir), time.Now().Add(90 * time.Minute)}
 		f.serve(t, "a", otherID, 2, time.Now())
 		if !slices.Equal(f.regular(t), saved) {
 			t.Errorf("the backups are %q, want %q", f.regular(t), saved)

@@ -7,22 +7,24 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // stubborn is a Place that cannot remove anything.
-type stubborn struct{ Directory }
+type stubborn struct{ objstore.Directory }
 
 func (stubborn) Remove(context.Context, string) error { return errors.New("not allowed") }
 
 func TestRemovalRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, "@every 1h", "1")
-		f.opt.Place = stubborn{Directory(f.dir)}
+		f.opt.Place = stubborn{objstore.Directory(f.dir)}
 		f.run(t, 3*time.Hour+time.Second)
 		if len(f.files(t)) != 4 || f.metric(t, "successes_total") != 4 || f.metric(t, "removal_failures_total") != 3 || f.logged("not allowed") != 3 {
 			t.Errorf("%q, %v", f.files(t), f.metric(t, "removal_failures_total"))
 		}
-		f.opt.Place = Directory(f.dir)
+		f.opt.Place = objstore.Directory(f.dir)
 		f.run(t, time.Hour+time.Second)
 		if len(f.files(t)) != 1 {
 			t.Errorf("then %q", f.files(t))
@@ -36,7 +38,7 @@ func TestDirectoryGone(t *testing.T) {
 		f := newFixture(t, "@every 1h", "1")
 		file := filepath.Join(f.dir, "file")
 		f.put(t, "file")
-		f.opt.Place, f.opt.Dir = Directory(file), file
+		f.opt.Place, f.opt.Dir = objstore.Directory(file), file
 		f.run(t, time.Second)
 		if f.metric(t, "failures_total") != 1 || f.logged("--snapshot-dir cannot be used") != 1 {
 			t.Error("nothing is said at the start")
@@ -51,7 +53,7 @@ func TestDirectoryGone(t *testing.T) {
 // unsure is a Place that, before some time, does not know whether it has kept a backup,
 // and removes none.
 type unsure struct {
-	Directory
+	objstore.Directory
 	until time.Time
 }
 
@@ -78,7 +80,7 @@ func TestFailedIsNone(t *testing.T) {
 		start := time.Now()
 		good := name(ourID, 1, start.Add(-time.Hour))
 		f.put(t, good)
-		f.opt.Place = unsure{Directory(f.dir), start.Add(62 * time.Second)} // tries after 60, 70 and 90 s
+		f.opt.Place = unsure{objstore.Directory(f.dir), start.Add(62 * time.Second)} // tries after 60, 70 and 90 s
 		go func() {
 			time.Sleep(65 * time.Second)
 			if age := f.metric(t, "age_seconds"); age != 3665 || len(f.files(t)) != 2 {
@@ -101,7 +103,7 @@ func TestFailedStays(t *testing.T) {
 		f := newFixture(t, "@every 1h", "2")
 		start := time.Now()
 		f.put(t, name(ourID, 1, start.Add(-time.Hour)))
-		f.opt.Place = unsure{Directory(f.dir), start.Add(day)}
+		f.opt.Place = unsure{objstore.Directory(f.dir), start.Add(day)}
 		f.run(t, 20*time.Minute) // tries after 1 minute, and then 10, 30, 70, 150, 310 and 630 s later
 		if n := f.metric(t, "failures_total"); n != 7 || f.metric(t, "removal_failures_total") != 6 || f.metric(t, "age_seconds") != 80*60 {
 			t.Errorf("%v failures, age %v", n, f.metric(t, "age_seconds"))

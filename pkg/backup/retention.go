@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // Retention says which backups are kept. The zero value keeps all of them.
@@ -24,14 +25,14 @@ const day = 24 * time.Hour
 func ParseRetention(text string) (Retention, error) {
 	if n, err := strconv.Atoi(text); err == nil {
 		if n < 0 {
-			return Retention{}, fmt.Errorf("%w: %s is negative: 0 keeps all", ErrUsage, text)
+			return Retention{}, fmt.Errorf("%w: %s is negative: 0 keeps all", objstore.ErrUsage, text)
 		}
 		return Retention{Count: n}, nil
 	}
 	if age, err := units.ParseDuration(text); err == nil && age > 0 {
 		return Retention{Age: age}, nil
 	}
-	return Retention{}, fmt.Errorf("%w: %q: write a number of backups, such as 7, or an age, such as 30d or 72h", ErrUsage, text)
+	return Retention{}, fmt.Errorf("%w: %q: write a number of backups, such as 7, or an age, such as 30d or 72h", objstore.ErrUsage, text)
 }
 
 // leastKept is how many backups stay whatever their age: if a clock runs ahead, all of

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
@@ -28,9 +30,9 @@ func newStorage(t *testing.T) *storage {
 	return &storage{s3test.Start(t, false)}
 }
 
-func (s *storage) place(t *testing.T) *S3 {
+func (s *storage) place(t *testing.T) *objstore.S3 {
 	t.Helper()
-	place, err := NewS3(S3Options{URL: S3Scheme + bucket + "/some/prefix", Endpoint: s.URL, PathStyle: true})
+	place, err := objstore.NewS3(s3config.Options{URL: objstore.S3Scheme + bucket + "/some/prefix", Endpoint: s.URL, PathStyle: true})
 	testaid.Must(t, err)
 	return place
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/netresearch/go-cron"
 
 	"github.com/keelson-io/keelson/internal/base/units"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // Schedule says when backups are due.
@@ -44,13 +45,13 @@ func ParseSchedule(text string) (Schedule, error) {
 	}
 	schedule, err := parser.Parse(strings.Join(fields, " "))
 	if err != nil {
-		return Schedule{}, fmt.Errorf("%w: %q: %w: write five fields as for cron, such as \"30 3 * * *\", or @daily, or @every 6h", ErrUsage, text, err)
+		return Schedule{}, fmt.Errorf("%w: %q: %w: write five fields as for cron, such as \"30 3 * * *\", or @daily, or @every 6h", objstore.ErrUsage, text, err)
 	}
 	if spec, ok := schedule.(*cron.SpecSchedule); ok {
 		spec.DowOrDom = either
 	}
 	if schedule.Next(time.Now()).IsZero() {
-		return Schedule{}, fmt.Errorf("%w: %q: this time never comes", ErrUsage, text)
+		return Schedule{}, fmt.Errorf("%w: %q: this time never comes", objstore.ErrUsage, text)
 	}
 	return Schedule{text: text, cron: schedule}, nil
 }

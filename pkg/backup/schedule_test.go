@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // TestScheduleTimes: the times are those of cron (crontab(5)); the calendar begins on
@@ -81,7 +83,7 @@ func TestScheduleRefused(t *testing.T) {
 		"CRON_TZ=Mars/Base @daily": "Mars/Base",
 		"TZ= @daily":               "time",
 	} {
-		if _, err := ParseSchedule(text); !errors.Is(err, ErrUsage) || !strings.Contains(err.Error(), want) {
+		if _, err := ParseSchedule(text); !errors.Is(err, objstore.ErrUsage) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want it to say %q", text, err, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -16,11 +17,11 @@ const stallTime = 10 * time.Second
 func (b *Backups) try(ctx context.Context) {
 	var err error
 	b.promptly(func() { err = b.opt.Place.Try(ctx) })
-	failed := err != nil && !errors.Is(err, ErrNotRemoved)
+	failed := err != nil && !errors.Is(err, objstore.ErrNotRemoved)
 	if ctx.Err() != nil {
 		return
 	}
-	wasUndeletable := b.opt.Metrics.undeletable.Swap(errors.Is(err, ErrNotRemoved))
+	wasUndeletable := b.opt.Metrics.undeletable.Swap(errors.Is(err, objstore.ErrNotRemoved))
 	switch known := b.opt.Metrics.refused.Swap(failed); {
 	case failed && !known:
 		b.opt.Metrics.failures.Inc()

@@ -14,6 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -243,7 +244,7 @@ func has(r *check.Report, kind check.Kind) bool {
 
 func openSQL(t *testing.T, dir string) *sql.DB {
 	t.Helper()
-	db, err := sql.Open("sqlite", filepath.Join(dir, sqlite.FileName))
+	db, err := sql.Open("sqlite", filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/check"
@@ -166,7 +167,7 @@ func crafted(t *testing.T, records []eventlog.Record) string {
 func TestDamagedFile(t *testing.T) {
 	clean := makeSQLite(t, 3, 400)
 	whole := checkSQLite(t, clean)
-	path := func(dir string) string { return filepath.Join(dir, sqlite.FileName) }
+	path := func(dir string) string { return filepath.Join(dir, layout.Database) }
 	info, err := os.Stat(path(clean))
 	if err != nil {
 		t.Fatal(err)
@@ -214,7 +215,7 @@ func TestDamagedHeader(t *testing.T) {
 	clean := makeSQLite(t, 3, 10)
 	for field, at := range map[string]int{"magic": 15, "write version": 18, "auto_vacuum": 67, "application_id": 71} {
 		dir := copyDir(t, clean)
-		path := filepath.Join(dir, sqlite.FileName)
+		path := filepath.Join(dir, layout.Database)
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -253,13 +254,13 @@ func TestDamagedWAL(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(killed, sqlite.FileName+"-shm")); err != nil {
+	if err := os.Remove(filepath.Join(killed, layout.Database+"-shm")); err != nil {
 		t.Fatal(err)
 	}
 	if r := checkSQLite(t, killed); !r.Clean() || r.Records != 20 {
 		t.Errorf("%d records, %+v", r.Records, r.Findings)
 	}
-	wal := filepath.Join(killed, sqlite.FileName+"-wal")
+	wal := filepath.Join(killed, layout.Database+"-wal")
 	data, err := os.ReadFile(wal)
 	if err != nil {
 		t.Fatal(err)
@@ -296,13 +297,13 @@ func TestJournalOfKilled(t *testing.T) {
 		}
 	}
 	killed := copyDir(t, dir)
-	if err := os.Remove(filepath.Join(killed, sqlite.FileName+"-shm")); err != nil {
+	if err := os.Remove(filepath.Join(killed, layout.Database+"-shm")); err != nil {
 		t.Fatal(err)
 	}
 	if r := checkSQLite(t, killed); !r.Clean() || r.Records != 1 || !strings.Contains(fmt.Sprint(r.Notes), "has the newest 3 batches") {
 		t.Errorf("%d records, %+v, %q", r.Records, r.Findings, r.Notes)
 	}
-	path := filepath.Join(killed, sqlite.JournalName)
+	path := filepath.Join(killed, layout.Journal)
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -335,7 +336,7 @@ func TestCannotCheck(t *testing.T) {
 // unchanged.
 func TestCheckCopy(t *testing.T) {
 	dir := makeSQLite(t, 1, 20)
-	lock := filepath.Join(dir, sqlite.FileName+".lock")
+	lock := filepath.Join(dir, layout.Database+".lock")
 	for mode, name := range map[os.FileMode]string{0o400: lock, 0o500: dir} {
 		if err := os.Chmod(name, mode); err != nil {
 			t.Fatal(err)

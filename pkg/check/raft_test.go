@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -23,7 +24,7 @@ func makeNode(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	log, err := raftlog.Open(t.Context(), raftlog.Options{
-		Dir: dir, Cluster: 7, ID: 1, Members: []raftlog.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}},
+		Dir: dir, Cluster: 7, ID: 1, Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}},
 		Transport: nobody{}, HeartbeatInterval: 10 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, Logger: testaid.NoLog(),
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -99,7 +100,7 @@ func TestRestoredPostgresNeverCompacted(t *testing.T) {
 // ahead is data whose newest revisions have no records, as in kine's table.
 type ahead struct{ snapshot.Source }
 
-func (ahead) State() snapshot.State { return snapshot.State{Revision: 9} }
+func (ahead) State() mvcc.State { return mvcc.State{Revision: 9} }
 
 func (ahead) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	r := put("a", 4, 0, 4, 1, 0)

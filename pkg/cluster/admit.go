@@ -92,7 +92,7 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 		return profile{}, err
 	}
 	// The ID depends on the process, so a repeated request changes nothing.
-	learner := raftlog.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
+	learner := clusterspec.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
 	if _, added := log.Members().Member(learner.ID); !added {
 		if learner.Standby, err = n.departures.readmit(ctx, p, learner); err != nil {
 			return profile{}, err
@@ -120,8 +120,8 @@ func (n *Node) promoteNewcomer(ctx context.Context, p profile) (profile, error) 
 }
 
 // removeFormer removes the member that learner replaces, unless learner could not be added then.
-func (n *Node) removeFormer(ctx context.Context, learner raftlog.Member) error {
-	var former []raftlog.Member
+func (n *Node) removeFormer(ctx context.Context, learner clusterspec.Member) error {
+	var former []clusterspec.Member
 	for _, m := range n.newest().Members().Members {
 		switch {
 		case sharePeerURL(m.PeerURLs, learner.PeerURLs):
@@ -157,7 +157,7 @@ func (n *Node) checkDeadVoters(ctx context.Context) error {
 	others := without(voters, n.id.Node)
 	seen := sight(ctx, n, memberAddresses(others), profile{})
 	// An empty node at a member's address is about to replace it.
-	down := slices.DeleteFunc(others, func(m raftlog.Member) bool { return seen.has(m.ID, m.PeerURLs) || seen.has(0, m.PeerURLs) })
+	down := slices.DeleteFunc(others, func(m clusterspec.Member) bool { return seen.has(m.ID, m.PeerURLs) || seen.has(0, m.PeerURLs) })
 	if !clusterspec.PilesUp(len(voters), len(down)) {
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/waiting"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -27,7 +28,7 @@ func (n *Node) resume(ctx context.Context) error {
 	n.id = n.set.identity
 	// It may have been stopped before it had written the members. A node that has replaced
 	// one of the first members may have the same settings, but has another ID.
-	cluster, members := raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
+	cluster, members := clusterspec.NewMembers(n.set.InitialClusterToken, n.set.members)
 	if n.set.InitialClusterState == driver.ClusterStateNew && cluster == n.id.Cluster && hasMember(members, n.id.Node) {
 		n.first = members
 	}
@@ -36,7 +37,7 @@ func (n *Node) resume(ctx context.Context) error {
 
 // deriveIDs derives the IDs of a new cluster from its list of nodes.
 func (n *Node) deriveIDs() {
-	n.id.Cluster, n.first = raftlog.NewMembers(n.set.InitialClusterToken, n.set.members)
+	n.id.Cluster, n.first = clusterspec.NewMembers(n.set.InitialClusterToken, n.set.members)
 	for _, m := range n.first {
 		if m.Name == n.self.Name {
 			n.id.Node = m.ID
@@ -56,7 +57,7 @@ func (n *Node) bootstrap(ctx context.Context) error {
 	var patience time.Duration
 	return n.retry(ctx, func() error {
 		patience = min(patience+unusedTimeout, maxPatience)
-		switch found, at := judgeListed(n.askListed(ctx, patience), raftlog.Member{ID: n.id.Node, PeerURLs: n.self.PeerURLs}); found {
+		switch found, at := judgeListed(n.askListed(ctx, patience), clusterspec.Member{ID: n.id.Node, PeerURLs: n.self.PeerURLs}); found {
 		case listedUsed:
 			return n.errUsed(ctx)
 		case listedSilent:
@@ -169,7 +170,7 @@ func (n *Node) join(ctx context.Context) error {
 // askToJoin is one try of join. A driver.ErrConfig is an answer.
 func (n *Node) askToJoin(ctx context.Context) error {
 	var errs []error
-	others := slices.DeleteFunc(slices.Clone(n.set.members), func(m raftlog.Member) bool { return m.Name == n.self.Name })
+	others := slices.DeleteFunc(slices.Clone(n.set.members), func(m clusterspec.Member) bool { return m.Name == n.self.Name })
 	for _, address := range memberAddresses(others) { // in turn, since the first answer decides
 		id, members, err := n.askMembers(ctx, address)
 		if err != nil {
@@ -193,13 +194,13 @@ func (n *Node) askToJoin(ctx context.Context) error {
 }
 
 // isSelf reports whether m is this node, which does not know its id yet.
-func (n *Node) isSelf(m raftlog.Member) bool { return overlap(m.PeerURLs, n.self.PeerURLs) }
+func (n *Node) isSelf(m clusterspec.Member) bool { return overlap(m.PeerURLs, n.self.PeerURLs) }
 
 // askMembers asks the node at address for its cluster and the members. The answer is
 // certain: a majority knows it, or that node and this one are the only voters. In the
 // second case nothing was decided without that node, and nothing will be before this
 // one joins.
-func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, members []raftlog.Member, err error) {
+func (n *Node) askMembers(ctx context.Context, address string) (cluster uint64, members []clusterspec.Member, err error) {
 	asking, cancel := dialing.WithTimeout(ctx, joinTimeout, address)
 	defer cancel()
 	cluster, members, err = n.askCluster(asking, address, true)

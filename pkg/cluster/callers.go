@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 
 // callers returns the nodes that call this one as a member until ctx ends. That is the only way
 // to find a cluster that has replaced all members that this node knows. The listeners stay open.
-func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
+func (n *Node) callers(ctx context.Context) (found []clusterspec.Member) {
 	var mu sync.Mutex
 	calling := make(map[uint64][]string)
 	stop := n.serveEarly(func(call context.Context) error {
@@ -40,7 +40,7 @@ func (n *Node) callers(ctx context.Context) (found []raftlog.Member) {
 	<-ctx.Done()
 	stop()
 	for id, addresses := range calling {
-		m := raftlog.Member{ID: id}
+		m := clusterspec.Member{ID: id}
 		for _, address := range addresses {
 			m.PeerURLs = append(m.PeerURLs, n.urlOf(address))
 		}

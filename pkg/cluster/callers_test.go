@@ -14,7 +14,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -30,7 +32,7 @@ func TestCallers(t *testing.T) {
 	dir, err := os.MkdirTemp("", "k") // a socket's path must be short
 	must(err)
 	defer os.RemoveAll(dir)
-	u, err := listen.ParseURL("unix://" + dir + "/p")
+	u, err := endpoint.ParseURL("unix://" + dir + "/p")
 	must(err)
 	l, err := listen.Listen(t.Context(), u, listen.SocketOptions{})
 	must(err)
@@ -39,7 +41,7 @@ func TestCallers(t *testing.T) {
 	n.listeners = append(n.listeners, l.(system.Listener))
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		found := make(chan []raftlog.Member, 1)
+		found := make(chan []clusterspec.Member, 1)
 		go func() { found <- n.callers(ctx) }()
 		conn, err := grpc.NewClient("unix:"+u.Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		must(err)

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 func TestCheckCountsMembersThatJoined(t *testing.T) {
@@ -36,7 +36,7 @@ func TestCheckNamesALostDatabase(t *testing.T) {
 	m := newMachines(t, 1)[0]
 	m.cfg.Cluster.ClusterSize = 1
 	m.join(m).start().serves().halt()
-	path := filepath.Join(m.cfg.DataDir, sqlite.FileName)
+	path := filepath.Join(m.cfg.DataDir, layout.Database)
 	testaid.Must(t, os.Remove(path))
 	_, err := datadir.Place(m.cfg.DataDir).Check(t.Context(), nil)
 	if err == nil || !strings.HasPrefix(err.Error(), path+" is missing, ") {

@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -45,7 +46,7 @@ func TestHashHangs(t *testing.T) {
 	go func() { _ = server.Serve(listener) }() // ends with the server
 	defer server.Stop()
 	logger, _ := test.NewNullLogger()
-	n := &Node{peers: raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})}
+	n := &Node{peers: raftlog.NewPeers(raftpeer.Options{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})}
 	defer n.peers.Close()
 	if err := n.peers.Set(2, "unix:"+address); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -206,7 +207,7 @@ func changeBehind(t *testing.T, dir string) {
 	if err = errors.Join(err, changed.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(filepath.Join(other, sqlite.FileName), filepath.Join(dir, sqlite.FileName)); err != nil {
+	if err := os.Rename(filepath.Join(other, layout.Database), filepath.Join(dir, layout.Database)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -315,7 +316,7 @@ func TestClusterFindsDamage(t *testing.T) {
 // running, and no checksum.
 func damageValue(t *testing.T, dir, key string) {
 	t.Helper()
-	db, err := sql.Open("sqlite", filepath.Join(dir, sqlite.FileName))
+	db, err := sql.Open("sqlite", filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // departures lets the leader act for the members whose Kubernetes Nodes were deleted: see package departure.
@@ -116,7 +116,7 @@ func (d *departures) observe(ctx context.Context, newcomer profile) (_ departure
 
 // readmit reports whether learner joins as a standby, as a returning node p does: a retired machine that is switched on
 // by accident must not become necessary for a majority. The caller holds Node.admitting.
-func (d *departures) readmit(ctx context.Context, p profile, learner raftlog.Member) (standby bool, _ error) {
+func (d *departures) readmit(ctx context.Context, p profile, learner clusterspec.Member) (standby bool, _ error) {
 	if p.Former == 0 {
 		return false, nil
 	}
@@ -130,7 +130,7 @@ func (d *departures) readmit(ctx context.Context, p profile, learner raftlog.Mem
 	if err != nil || running().err != nil {
 		return false, cmp.Or(err, running().err)
 	}
-	if err := links.CheckReturn(c, raftlog.Member{ID: p.Former, PeerURLs: learner.PeerURLs}, true); err != nil {
+	if err := links.CheckReturn(c, clusterspec.Member{ID: p.Former, PeerURLs: learner.PeerURLs}, true); err != nil {
 		return false, status.Error(staysOutCode, err.Error())
 	}
 	return !running().older, links.Readmit(ctx, st.Txn, p.Former, learner.ID)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // records is a resolver: SRV records by service and domain, and addresses of hosts.
@@ -85,7 +85,7 @@ func TestOpenDiscovers(t *testing.T) {
 		Name: "n", Logger: logrus.NewEntry(logrus.New()),
 		Cluster: driver.ClusterConfig{
 			DiscoverySRV: "example", InitialClusterState: driver.ClusterStateNew, InitialAdvertisePeerURLs: urls, ListenPeerURLs: urls,
-			HeartbeatInterval: raftlog.DefaultHeartbeatInterval, ElectionTimeout: raftlog.DefaultElectionTimeout, SnapshotCount: 1,
+			HeartbeatInterval: clusterspec.DefaultHeartbeatInterval, ElectionTimeout: clusterspec.DefaultElectionTimeout, SnapshotCount: 1,
 		},
 	}, nil)
 	if err != nil {

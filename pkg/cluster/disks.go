@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -56,7 +57,7 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 	room, up := voters, voters
 	for _, m := range log.Members().Members {
 		disk, answers := disks[m.ID]
-		if answers && disk != raftlog.DiskHasRoom {
+		if answers && disk != raftpeer.DiskHasRoom {
 			full, names = append(full, m.ID), append(names, m.Name)
 		}
 		if m.Learner {
@@ -66,13 +67,13 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 		if answers {
 			up++
 		}
-		if answers && disk == raftlog.DiskHasRoom {
+		if answers && disk == raftpeer.DiskHasRoom {
 			room++
 		}
 	}
 	majority := voters/2 + 1
 	tooFew := room < majority && up >= majority
-	stays := disks[n.id.Node] != raftlog.DiskHasRoom && !n.cfg.Actions.Allowed(jobs.FullLeader)
+	stays := disks[n.id.Node] != raftpeer.DiskHasRoom && !n.cfg.Actions.Allowed(jobs.FullLeader)
 	if noRoom := tooFew || stays; n.noRoom.Swap(noRoom) != noRoom {
 		switch {
 		case tooFew:
@@ -85,7 +86,7 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 		}
 	}
 	log.Avoid(full)
-	if disks[n.id.Node] == raftlog.DiskHasRoom || room < majority {
+	if disks[n.id.Node] == raftpeer.DiskHasRoom || room < majority {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.set.ElectionTimeout)
@@ -101,11 +102,11 @@ func (n *Node) judgeDisks(ctx context.Context, log *raftlog.Log) {
 // nodes raise it for their own disk.
 func (n *Node) Full() bool {
 	if log := n.newest(); !log.Status().Leads || len(log.Members().Members) == 1 {
-		return log.Disk() != raftlog.DiskHasRoom
+		return log.Disk() != raftpeer.DiskHasRoom
 	}
 	return n.noRoom.Load()
 }
 
 // behind reports whether this node lacks entries of the others because its disk is
 // full.
-func (n *Node) behind() bool { return n.newest().Disk() == raftlog.DiskStuck }
+func (n *Node) behind() bool { return n.newest().Disk() == raftpeer.DiskStuck }

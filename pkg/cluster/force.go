@@ -141,7 +141,7 @@ func (n *Node) warnOfOldPeerURLs(members raftlog.Members) {
 
 // objection decides whether node self, whose log in dir has the members own, may be forced. It returns
 // the evidence that the cluster may work without that, with advice, or "". confirmed is layout.ForceConfirmed.
-func (all probes) objection(dir string, self uint64, own []raftlog.Member, confirmed bool) string {
+func (all probes) objection(dir string, self uint64, own []clusterspec.Member, confirmed bool) string {
 	quorum := all.quorum(self, own) || slices.ContainsFunc(all, func(p probe) bool { return all.quorum(self, p.members) })
 	listed := slices.ContainsFunc(all, func(p probe) bool { return hasMember(p.members, self) })
 	running, rejecting, badTLS, silent := all.names(probeAnswers), all.names(probeRejects), all.names(probeBadTLS), all.names(probeSilent)
@@ -171,7 +171,7 @@ func (all probes) objection(dir string, self uint64, own []raftlog.Member, confi
 
 // quorum reports whether the nodes that answer, with node self, are a majority of the voters among
 // members. Such a cluster works if self simply starts.
-func (all probes) quorum(self uint64, members []raftlog.Member) bool {
+func (all probes) quorum(self uint64, members []clusterspec.Member) bool {
 	voters, up := votersOf(members), 0
 	for _, m := range voters {
 		if m.ID == self || slices.ContainsFunc(all, func(p probe) bool { return p.member.ID == m.ID && p.result == probeAnswers }) {

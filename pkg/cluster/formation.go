@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -42,9 +43,9 @@ const (
 // plan is a step and its arguments.
 type plan struct {
 	step    step
-	leader  raftlog.Member   // of stepAskLeader
-	id      raftlog.Identity // of stepTakeSeat
-	members []raftlog.Member // of stepTakeSeat
+	leader  clusterspec.Member   // of stepAskLeader
+	id      raftlog.Identity     // of stepTakeSeat
+	members []clusterspec.Member // of stepTakeSeat
 }
 
 // decide returns the next step. A driver.ErrConfig or errFinal refuses the start; any other error says what to wait for.
@@ -91,7 +92,7 @@ func (f formation) join(members []profile) (plan, error) {
 	case f.walDir != nil: // the leader removes the old member at this address, so a start that is bound to fail must not ask
 		return plan{}, fmt.Errorf("%w: %s has no node: if its disk is not mounted, mount it. Otherwise: %w", driver.ErrConfig, f.dir, f.walDir)
 	}
-	var leader raftlog.Member
+	var leader clusterspec.Member
 	running := make(map[uint64]bool) // a node may have answered at several addresses
 	for _, p := range members {
 		if running[p.ID] = true; p.otherCluster(members[0]) || p.splitFrom(members[0]) {
@@ -117,7 +118,9 @@ func (f formation) join(members []profile) (plan, error) {
 		`If most have lost their data, see "When the majority is lost for good" in docs/cluster-recovery.md`, members[0])
 }
 
-func (f formation) isSelf(m raftlog.Member) bool { return sharePeerURL(m.PeerURLs, f.self.PeerURLs) }
+func (f formation) isSelf(m clusterspec.Member) bool {
+	return sharePeerURL(m.PeerURLs, f.self.PeerURLs)
+}
 
 // awaitedBy returns this node's ID if it was added to p's cluster as the second voter and has never
 // been up, or else 0. That cluster has no leader until this node takes the ID. See askMembers for why
@@ -243,8 +246,8 @@ func pauseForCall(urls []string, maybeMember bool) time.Duration {
 // listedAnswer is what another node of --initial-cluster says to one that starts without a Raft log.
 type listedAnswer struct {
 	address string
-	members []raftlog.Member // none if it is down or has no cluster yet
-	silent  bool             // it accepts connections, but has not answered in time
+	members []clusterspec.Member // none if it is down or has no cluster yet
+	silent  bool                 // it accepts connections, but has not answered in time
 }
 
 // listedFinding is what such answers show. A higher one overrides a lower one.
@@ -259,8 +262,8 @@ const (
 
 // judgeListed returns the highest finding, and the address that has led to it. The members of a restored
 // or grown cluster have other IDs than the flags yield, but the same URLs.
-func judgeListed(answers []listedAnswer, self raftlog.Member) (highest listedFinding, address string) {
-	wasSelf := func(m raftlog.Member) bool {
+func judgeListed(answers []listedAnswer, self clusterspec.Member) (highest listedFinding, address string) {
+	wasSelf := func(m clusterspec.Member) bool {
 		return hasBeenUp(m) && (m.ID == self.ID || overlap(m.PeerURLs, self.PeerURLs))
 	}
 	for _, a := range answers {

@@ -7,17 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // voters returns members that have been up. Member 1 is at http://n1:1.
-func voters(ids ...uint64) (all []raftlog.Member) {
+func voters(ids ...uint64) (all []clusterspec.Member) {
 	for _, id := range ids {
 		name := fmt.Sprint("n", id)
-		all = append(all, raftlog.Member{ID: id, Name: name, PeerURLs: []string{"http://" + name + ":1"}, ClientURLs: []string{"http://" + name + ":2"}})
+		all = append(all, clusterspec.Member{ID: id, Name: name, PeerURLs: []string{"http://" + name + ":1"}, ClientURLs: []string{"http://" + name + ":2"}})
 	}
 	return all
 }
@@ -47,11 +47,11 @@ func TestFormation(t *testing.T) {
 	}
 	data := func(p profile) profile { p.HasData = true; return p }
 	founding := func(p profile) profile { p.Founding = true; return p }
-	member := func(id, history, leader uint64, members ...raftlog.Member) profile {
+	member := func(id, history, leader uint64, members ...clusterspec.Member) profile {
 		return profile{PeerURLs: voters(id)[0].PeerURLs, Cluster: 7, History: history, ID: id, Leader: leader, Members: members}
 	}
 	a, b, c, pair := empty(1), empty(2), empty(3), voters(2, 3)
-	led, added := member(2, 1, 3, pair...), raftlog.Member{ID: 9, PeerURLs: a.PeerURLs}
+	led, added := member(2, 1, 3, pair...), clusterspec.Member{ID: 9, PeerURLs: a.PeerURLs}
 	silent, badTLS := errors.New("no answer"), listen.ErrHandshake
 	older, newer, released := with(a, backupFound, 1), with(b, backupFound, 2), with(c, backupUntold, 0)
 	unknown, barred := with(a, backupUnknown, 0), with(a, backupBarred, 0)
@@ -132,7 +132,7 @@ func TestFormation(t *testing.T) {
 }
 
 func TestJudgeListed(t *testing.T) {
-	self := raftlog.Member{ID: 1, PeerURLs: voters(1)[0].PeerURLs}
+	self := clusterspec.Member{ID: 1, PeerURLs: voters(1)[0].PeerURLs}
 	restored, moved := voters(1), voters(9)
 	restored[0].ID, moved[0].ID = 9, 1
 	for name, tt := range map[string]struct {
@@ -140,7 +140,7 @@ func TestJudgeListed(t *testing.T) {
 		want    listedFinding
 	}{
 		"all are down":      {[]listedAnswer{{}, {}}, listedNothing},
-		"another is new":    {[]listedAnswer{{members: []raftlog.Member{self, {ID: 2}}}}, listedNothing},
+		"another is new":    {[]listedAnswer{{members: []clusterspec.Member{self, {ID: 2}}}}, listedNothing},
 		"the last to start": {[]listedAnswer{{members: append(voters(2, 3), self)}, {}}, listedRunning},
 		"one is silent":     {[]listedAnswer{{silent: true}, {members: voters(2)}}, listedSilent},
 		"known by its URL":  {[]listedAnswer{{silent: true}, {members: restored}}, listedUsed},
@@ -186,7 +186,7 @@ func TestObjectionToForce(t *testing.T) {
 	var reasons strings.Builder
 	for _, tt := range []struct {
 		name               string
-		own                []raftlog.Member
+		own                []clusterspec.Member
 		found              probes
 		confirmed, refused bool
 	}{

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -67,7 +68,7 @@ func (c *settings) resolveJoin(name string) (string, error) {
 
 // advertiseListeners advertises the listeners, with a host that other machines can use in place
 // of a wildcard. A node that was up before has its URLs in the member list.
-func (c *settings) advertiseListeners(host string, join []listen.URL) error {
+func (c *settings) advertiseListeners(host string, join []endpoint.URL) error {
 	urls, err := listen.ParseURLs(c.ListenPeerURLs)
 	if err != nil {
 		return fmt.Errorf("--listen-peer-urls: %w", err)
@@ -96,10 +97,10 @@ func (c *settings) advertiseListeners(host string, join []listen.URL) error {
 
 // externalIP returns one of this machine's addresses that others may reach, or "". The first may be a
 // virtual IP or a bridge's, so it prefers one that join lists. A single URL may itself be a virtual IP.
-func externalIP(all clusterspec.Network, onlyIPv4 bool, join []listen.URL) (first string) {
+func externalIP(all clusterspec.Network, onlyIPv4 bool, join []endpoint.URL) (first string) {
 	for _, a := range all.Lasting() {
 		if !onlyIPv4 || a.IP.To4() != nil {
-			if len(join) > 1 && slices.ContainsFunc(join, func(u listen.URL) bool { return a.IP.Equal(net.ParseIP(u.Host())) }) {
+			if len(join) > 1 && slices.ContainsFunc(join, func(u endpoint.URL) bool { return a.IP.Equal(net.ParseIP(u.Host())) }) {
 				return a.IP.String()
 			}
 			first = cmp.Or(first, a.IP.String())

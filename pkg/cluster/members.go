@@ -10,9 +10,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/raftlog"
-	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -25,7 +26,7 @@ func (n *Node) Members() []*pb.Member {
 	return all
 }
 
-func member(m raftlog.Member) *pb.Member {
+func member(m clusterspec.Member) *pb.Member {
 	return &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner}
 }
 
@@ -42,7 +43,7 @@ func (n *Node) AddMember(ctx context.Context, peerURLs []string, learner bool) (
 	if err != nil {
 		return nil, memberStatus(err)
 	}
-	m := raftlog.Member{ID: raftlog.NewMemberID(n.id.Cluster, peerURLs, time.Now().UnixNano()), PeerURLs: peerURLs, Learner: learner}
+	m := clusterspec.Member{ID: raftlog.NewMemberID(n.id.Cluster, peerURLs, time.Now().UnixNano()), PeerURLs: peerURLs, Learner: learner}
 	return member(m), memberStatus(n.newest().AddMember(ctx, m))
 }
 
@@ -100,13 +101,13 @@ func (n *Node) MoveLeader(ctx context.Context, id uint64) error {
 }
 
 // Leader implements server.Cluster.
-func (n *Node) Leader() (server.Leader, <-chan struct{}) {
+func (n *Node) Leader() (forward.Leader, <-chan struct{}) {
 	if m := n.server.Now(); m.Phase != driver.Serving { // what the leader does would not be seen here
-		return server.Leader{}, m.Next
+		return forward.Leader{}, m.Next
 	}
 	log := n.newest()
 	status, changed := log.Leadership()
-	return server.Leader{
+	return forward.Leader{
 		ID: status.Leader, Here: status.Leads, Conn: n.peers.Conn(status.Leader), Seen: status.Leaders, Term: status.Term, Tickets: log.Tickets(),
 	}, changed
 }
@@ -161,19 +162,19 @@ func (n *Node) ControlConn(id uint64) *grpc.ClientConn { return n.peers.ControlC
 // PeerConn returns the connection to the peer port of another member, or nil if there is none.
 func (n *Node) PeerConn(id uint64) *grpc.ClientConn { return n.peers.Conn(id) }
 
-func (n *Node) voters() []raftlog.Member { return votersOf(n.newest().Members().Members) }
+func (n *Node) voters() []clusterspec.Member { return votersOf(n.newest().Members().Members) }
 
-func votersOf(members []raftlog.Member) []raftlog.Member {
-	return slices.DeleteFunc(slices.Clone(members), func(m raftlog.Member) bool { return m.Learner })
+func votersOf(members []clusterspec.Member) []clusterspec.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m clusterspec.Member) bool { return m.Learner })
 }
 
-func without(members []raftlog.Member, ids ...uint64) []raftlog.Member {
-	return slices.DeleteFunc(slices.Clone(members), func(m raftlog.Member) bool { return slices.Contains(ids, m.ID) })
+func without(members []clusterspec.Member, ids ...uint64) []clusterspec.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m clusterspec.Member) bool { return slices.Contains(ids, m.ID) })
 }
 
-func hasMember(members []raftlog.Member, id uint64) bool {
-	return slices.ContainsFunc(members, func(m raftlog.Member) bool { return m.ID == id })
+func hasMember(members []clusterspec.Member, id uint64) bool {
+	return slices.ContainsFunc(members, func(m clusterspec.Member) bool { return m.ID == id })
 }
 
 // hasBeenUp reports whether m has published its client URLs.
-func hasBeenUp(m raftlog.Member) bool { return len(m.ClientURLs) > 0 }
+func hasBeenUp(m clusterspec.Member) bool { return len(m.ClientURLs) > 0 }

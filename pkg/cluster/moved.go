@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -26,7 +27,7 @@ func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	m, ok := members.Member(n.id.Node)
 	own, _ := listen.ParseURLs(n.self.PeerURLs) // resolve has checked them
 	member := addresses(m.PeerURLs)
-	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, listen.URL.Wildcard) {
+	if !ok || !n.set.known || len(members.Members) == 1 || slices.ContainsFunc(own, endpoint.URL.Wildcard) {
 		r.takeSeat() // there is nothing to compare, or nobody to mislead
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"sync"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 // maxNeighbors is how many nodes can announce the same peer.
@@ -56,6 +56,6 @@ func (n *Node) isAnnounced(peerURL string) bool {
 }
 
 func isLoopback(peerURL string) bool {
-	u, err := listen.ParseURL(peerURL)
+	u, err := endpoint.ParseURL(peerURL)
 	return err == nil && u.Loopback()
 }

@@ -212,7 +212,7 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 }
 
 // inherit offers the leader's settings to this node before it joins, so that it never leads without them.
-func (n *Node) inherit(ctx context.Context, leader raftlog.Member) error {
+func (n *Node) inherit(ctx context.Context, leader clusterspec.Member) error {
 	if n.set.Inherit == nil || memberfile.Load(n.dir).Former != 0 { // a reboot changes no settings
 		return nil
 	}

@@ -20,11 +20,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/iolock"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/peered"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -65,9 +68,9 @@ type Node struct {
 	space  *space.Watch
 
 	id     raftlog.Identity
-	self   raftlog.Member
-	first  []raftlog.Member // the members of a new cluster; nil if this node joins one
-	joined []raftlog.Member // the members, for a node that has no data yet
+	self   clusterspec.Member
+	first  []clusterspec.Member // the members of a new cluster; nil if this node joins one
+	joined []clusterspec.Member // the members, for a node that has no data yet
 	peers  *raftlog.Peers
 	trips  roundTrips
 	opened bool // the log was opened before
@@ -130,7 +133,7 @@ func (n *Node) Term() uint64 { return n.newest().Status().Term }
 func (n *Node) MinLeaseTTL() int64 { return n.set.minLeaseTTL() }
 
 // PeerURLs implements datastore.Node.
-func (n *Node) PeerURLs() []listen.URL { return n.set.listen }
+func (n *Node) PeerURLs() []endpoint.URL { return n.set.listen }
 
 // Certificates implements datastore.Node.
 func (n *Node) Certificates() *listen.Certs { return n.certs }
@@ -175,7 +178,7 @@ func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 // Serve implements datastore.Node.
 func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), failed func(error)) {
 	n.self.ClientURLs = clientURLs
-	n.grpc = grpc.NewServer(slices.Concat(n.rivals.strangerOptions(failed), api.PeerOptions(), raftlog.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
+	n.grpc = grpc.NewServer(slices.Concat(n.rivals.strangerOptions(failed), api.PeerOptions(), raftpeer.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)
 	n.api = api
 	api.Register(n.grpc)
 	api.RegisterForwarded(n.grpc)

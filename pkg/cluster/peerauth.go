@@ -17,7 +17,9 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -214,7 +216,7 @@ func (n *Node) checkCaller(cert *x509.Certificate, method string) error {
 // closedToClients reports whether the peer port is the only way in from the network, as during
 // a password reset. Otherwise a client gains nothing there while authentication is off.
 func (n *Node) closedToClients() bool {
-	return n.cfg.LocalClients && slices.ContainsFunc(n.set.listen, func(u listen.URL) bool { return u.Network() != "unix" })
+	return n.cfg.LocalClients && slices.ContainsFunc(n.set.listen, func(u endpoint.URL) bool { return u.Network() != "unix" })
 }
 
 // lookAgain connects to the members in the background to see what they serve now, and then
@@ -244,7 +246,7 @@ func (n *Node) lookAgain(done func()) {
 func (n *Node) visit(known raftlog.Members) {
 	ctx, cancel := context.WithTimeout(context.Background(), unusedTimeout)
 	defer cancel()
-	others := func(members []raftlog.Member) []string {
+	others := func(members []clusterspec.Member) []string {
 		return memberAddresses(without(without(members, known.Removed...), n.id.Node))
 	}
 	crawl(others(known.Members), byAddress, func(address string) (_ struct{}, more []string) {
@@ -256,7 +258,7 @@ func (n *Node) visit(known raftlog.Members) {
 }
 
 // whyNoNode returns why cert cannot be that of one of members, or "" if it can.
-func whyNoNode(cert *x509.Certificate, members []raftlog.Member) string {
+func whyNoNode(cert *x509.Certificate, members []clusterspec.Member) string {
 	if usages := cert.ExtKeyUsage; len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
 		return "it lacks the extended key usage serverAuth"
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -14,7 +16,7 @@ import (
 // addresses are where package raftlog reaches a node with these peer URLs.
 func addresses(peerURLs []string) (all []string) {
 	for _, text := range peerURLs {
-		u, err := listen.ParseURL(text)
+		u, err := endpoint.ParseURL(text)
 		switch {
 		case err != nil: // such as an earlier keelson let in
 		case u.Network() == "unix":
@@ -55,7 +57,7 @@ func sharePeerURL(a, b []string) bool {
 	})
 }
 
-func urlStrings(urls []listen.URL) (all []string) {
+func urlStrings(urls []endpoint.URL) (all []string) {
 	for _, u := range urls {
 		all = append(all, u.String())
 	}
@@ -77,7 +79,7 @@ func normalPeerURLs(urls []string) ([]string, error) {
 	return all, nil
 }
 
-func memberAddresses(members []raftlog.Member) (all []string) {
+func memberAddresses(members []clusterspec.Member) (all []string) {
 	for _, m := range members {
 		all = append(all, addresses(m.PeerURLs)...)
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -32,10 +33,10 @@ const (
 
 // probe is the outcome of asking one member.
 type probe struct {
-	member  raftlog.Member
+	member  clusterspec.Member
 	result  probeResult
-	members []raftlog.Member // as it knows them, if it answers
-	problem string           // of probeBadTLS and probeRejects
+	members []clusterspec.Member // as it knows them, if it answers
+	problem string               // of probeBadTLS and probeRejects
 }
 
 type probes []probe
@@ -44,7 +45,7 @@ type probes []probe
 func (n *Node) probeCluster(ctx context.Context, members raftlog.Members) probes {
 	// A node that was forced a moment earlier refuses and exits while this one listens for callers.
 	accepted := n.accepting(ctx, members.Members)
-	var callers []raftlog.Member
+	var callers []clusterspec.Member
 	if len(members.Members)+len(members.Removed) > 1 {
 		listening, cancel := context.WithTimeout(ctx, callersTime)
 		callers = n.callers(listening)
@@ -56,9 +57,9 @@ func (n *Node) probeCluster(ctx context.Context, members raftlog.Members) probes
 // probeAll asks the other members, and those that their answers name: this node's list may
 // be out of date. The node already listens, so of two nodes that are forced at the same
 // time at least one sees the other. accepted are addresses that accepted a connection before.
-func (n *Node) probeAll(ctx context.Context, members []raftlog.Member, accepted []string) probes {
-	byID := func(m raftlog.Member) uint64 { return m.ID }
-	return crawl(without(members, n.id.Node), byID, func(m raftlog.Member) (probe, []raftlog.Member) {
+func (n *Node) probeAll(ctx context.Context, members []clusterspec.Member, accepted []string) probes {
+	byID := func(m clusterspec.Member) uint64 { return m.ID }
+	return crawl(without(members, n.id.Node), byID, func(m clusterspec.Member) (probe, []clusterspec.Member) {
 		p := n.probe(ctx, m, accepted)
 		return p, without(p.members, n.id.Node)
 	})
@@ -66,14 +67,14 @@ func (n *Node) probeAll(ctx context.Context, members []raftlog.Member, accepted 
 
 // probe asks m. A member is down only if none of its URLs accepts a connection, or if
 // another cluster or a node without data answers there.
-func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) probe {
+func (n *Node) probe(ctx context.Context, m clusterspec.Member, before []string) probe {
 	p := probe{member: m}
 	for _, address := range addresses(m.PeerURLs) {
 		// A node that refuses the flag itself exits while it is being asked.
 		accepted := slices.Contains(before, address) || n.accepts(ctx, address)
 		var badTLS atomic.Pointer[error]
 		asking, cancel := context.WithTimeout(ctx, probeTimeout)
-		var members []raftlog.Member
+		var members []clusterspec.Member
 		info, err := raftpeer.Caller{Host: n.host, Credentials: n.reportingCredentials(&badTLS)}.AskCluster(asking, address, false, &members)
 		cancel()
 		switch {
@@ -98,7 +99,7 @@ func (n *Node) probe(ctx context.Context, m raftlog.Member, before []string) pro
 }
 
 // accepting returns the addresses of other members at which anything listens.
-func (n *Node) accepting(ctx context.Context, members []raftlog.Member) []string {
+func (n *Node) accepting(ctx context.Context, members []clusterspec.Member) []string {
 	return slices.Concat(crawl(memberAddresses(without(members, n.id.Node)), byAddress, func(address string) (open, _ []string) {
 		if n.accepts(ctx, address) {
 			open = []string{address}
@@ -113,7 +114,7 @@ func (n *Node) accepts(ctx context.Context, address string) bool {
 }
 
 // askCluster is raftlog.AskCluster from this node.
-func (n *Node) askCluster(ctx context.Context, address string, certain bool) (cluster uint64, members []raftlog.Member, err error) {
+func (n *Node) askCluster(ctx context.Context, address string, certain bool) (cluster uint64, members []clusterspec.Member, err error) {
 	info, err := n.asMember().AskCluster(ctx, address, certain, &members)
 	if err != nil {
 		return 0, nil, err

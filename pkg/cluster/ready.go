@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -88,7 +89,7 @@ func (n *Node) publish(ctx context.Context, st *store.Store) error {
 	if m.Name == name && slices.Equal(m.ClientURLs, n.self.ClientURLs) {
 		return nil
 	}
-	if slices.ContainsFunc(n.newest().Members().Members, func(o raftlog.Member) bool { return o.ID != m.ID && o.Name == name }) {
+	if slices.ContainsFunc(n.newest().Members().Members, func(o clusterspec.Member) bool { return o.ID != m.ID && o.Name == name }) {
 		n.log.WithField("name", name).Warn("another member has the same name: remove it if this node replaces it, or restart this node with another --name")
 	}
 	m.Name, m.ClientURLs = name, n.self.ClientURLs
@@ -134,8 +135,8 @@ func (n *Node) becomeVoter(ctx context.Context) {
 
 // publishedName is the node's name. A default name that another member has gives way to the
 // address: machines that were installed from one image often share a host name.
-func (n *Node) publishedName(self raftlog.Member) string {
-	taken := func(m raftlog.Member) bool { return m.ID != self.ID && m.Name == n.self.Name }
+func (n *Node) publishedName(self clusterspec.Member) string {
+	taken := func(m clusterspec.Member) bool { return m.ID != self.ID && m.Name == n.self.Name }
 	if own := addresses(self.PeerURLs); n.set.hostNamed && len(own) > 0 && slices.ContainsFunc(n.newest().Members().Members, taken) {
 		return own[0]
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -69,7 +70,7 @@ func (r *relocator) takeHints() (hints []string) {
 	return hints
 }
 
-func (d detours) urlsOf(m raftlog.Member) []string {
+func (d detours) urlsOf(m clusterspec.Member) []string {
 	if urls := d[m.ID]; urls != nil {
 		return urls
 	}
@@ -209,7 +210,7 @@ func (all sightings) has(id uint64, peerURLs []string) bool {
 
 // detours finds the members that answer only at other URLs, which they claim themselves.
 // A copy claims the URLs of its original, and two different claims cancel each other.
-func (all sightings) detours(members []raftlog.Member) detours {
+func (all sightings) detours(members []clusterspec.Member) detours {
 	found := detours{}
 	for _, m := range members {
 		var claims [][]string
@@ -227,8 +228,8 @@ func (all sightings) detours(members []raftlog.Member) detours {
 
 // updates returns the changes that a leader makes to its member list, in order. Two members cannot have one
 // URL, so a moved member whose listed URL another has taken first gets an unusable one.
-func (all sightings) updates(leader profile, found detours, urlOf func(address string) string) (changes []raftlog.Member) {
-	isConfirmed := func(m raftlog.Member) bool {
+func (all sightings) updates(leader profile, found detours, urlOf func(address string) string) (changes []clusterspec.Member) {
+	isConfirmed := func(m clusterspec.Member) bool {
 		alone := len(leader.Members) == 1
 		return found[m.ID] != nil && slices.ContainsFunc(all.nodes(), func(p profile) bool {
 			if m.ID == leader.ID && !alone { // behind NAT, a node may be the only one that misses itself
@@ -243,7 +244,7 @@ func (all sightings) updates(leader profile, found detours, urlOf func(address s
 		changes = append(changes, list[i])
 	}
 	for i, m := range leader.Members {
-		holder := slices.IndexFunc(list, func(o raftlog.Member) bool { return sharePeerURL(o.PeerURLs, found[m.ID]) })
+		holder := slices.IndexFunc(list, func(o clusterspec.Member) bool { return sharePeerURL(o.PeerURLs, found[m.ID]) })
 		switch {
 		case !isConfirmed(m):
 		case holder < 0:

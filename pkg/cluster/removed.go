@@ -16,6 +16,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/health"
@@ -124,7 +125,7 @@ func (r rejoiner) ask(ctx context.Context) error {
 		all.add(p, nil)
 	}
 	c := departure.Cluster{Members: nodes[i].Members, Sizes: func() []int { return all.sizes }}
-	return links.CheckReturn(c, raftlog.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}, memberfile.IsHere(r.host, r.dir))
+	return links.CheckReturn(c, clusterspec.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}, memberfile.IsHere(r.host, r.dir))
 }
 
 // dataAt returns the data of the member at peerURLs.

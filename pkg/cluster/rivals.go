@@ -171,7 +171,7 @@ func (r *rivals) checkClaimed() error {
 	case !errors.Is(err, os.ErrNotExist):
 		return fmt.Errorf("cannot tell whether this node has given way to another cluster: %w", err)
 	}
-	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+	if !n.set.known && !sqlite.IsDatabase(filepath.Join(n.dir, layout.Database)) {
 		r.founded = time.Now()
 	}
 	return nil

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -25,9 +27,9 @@ type settings struct {
 	s3       s3config.Options
 	identity raftlog.Identity // of the node that the data is of, if known
 	known    bool
-	members  []raftlog.Member // of InitialCluster, by name and peer URLs
-	self     raftlog.Member   // this node's URLs; ID and Learner are not set
-	listen   []listen.URL
+	members  []clusterspec.Member // of InitialCluster, by name and peer URLs
+	self     clusterspec.Member   // this node's URLs; ID and Learner are not set
+	listen   []endpoint.URL
 	tls      listen.TLSFiles
 	secure   bool
 	makes    bool // the node makes its certificate
@@ -153,11 +155,11 @@ func (c *settings) checkSecure() error {
 	for _, text := range c.Join {
 		all = append(all, strings.TrimSpace(text))
 	}
-	for _, m := range append([]raftlog.Member{c.self}, c.members...) {
+	for _, m := range append([]clusterspec.Member{c.self}, c.members...) {
 		all = append(all, m.PeerURLs...)
 	}
 	for _, text := range all {
-		if u, err := listen.ParseURL(text); err != nil || u.Secure() != c.secure {
+		if u, err := endpoint.ParseURL(text); err != nil || u.Secure() != c.secure {
 			return fmt.Errorf("the peer URLs %s and %s: use https:// for all peer URLs, or for none", all[0], text)
 		}
 	}
@@ -168,7 +170,7 @@ func (c *settings) checkSecure() error {
 // none, could not reach a node.
 func (c *settings) checkSameSecurity(urls []string) error {
 	for _, text := range urls {
-		if u, err := listen.ParseURL(text); err != nil || u.Secure() != c.secure {
+		if u, err := endpoint.ParseURL(text); err != nil || u.Secure() != c.secure {
 			return fmt.Errorf("%w: %s: use https:// for all peer URLs, or for none", raftlog.ErrBadURLs, text)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
@@ -90,7 +91,7 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n.self.ID = n.id.Node
 	n.comparer = comparer{node: n, suspect: make(chan struct{}, 1)}
 	n.witness.node = n
-	n.peers = raftlog.NewPeers(raftlog.PeersOptions{
+	n.peers = raftlog.NewPeers(raftpeer.Options{
 		Cluster: n.id.Cluster, ID: n.id.Node, Dir: dir, Credentials: n.credentials(), OnRoundTrip: n.trips.observe,
 		OnDamage: n.comparer.suspectDamage, HeartbeatInterval: n.set.HeartbeatInterval, Logger: n.log, Actions: n.cfg.Actions, Host: n.host,
 	})
@@ -233,7 +234,7 @@ func openWhenSpace(ctx context.Context, opt raftlog.Options) (*raftlog.Log, erro
 // that of a new cluster's node; see raftlog.Log.StoredClusterID. A node that begins alone
 // keeps the ID. One that begins with others is empty, and must agree with them.
 func (n *Node) adoptClusterID(ctx context.Context) error {
-	if len(n.first) == 0 || !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+	if len(n.first) == 0 || !sqlite.IsDatabase(filepath.Join(n.dir, layout.Database)) {
 		return nil
 	}
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})
@@ -257,7 +258,7 @@ func (n *Node) adoptClusterID(ctx context.Context) error {
 // hasData reports whether a single server has written to the data directory. The file names cannot
 // tell, because a server that was only started leaves the same ones.
 func (n *Node) hasData(ctx context.Context) (bool, error) {
-	if !sqlite.IsDatabase(filepath.Join(n.dir, sqlite.FileName)) {
+	if !sqlite.IsDatabase(filepath.Join(n.dir, layout.Database)) {
 		return false, nil
 	}
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/dialing"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -52,14 +53,14 @@ type profile struct {
 	BackupTime int64       `json:"backupTime,omitempty"` // of backupFound, in Unix milliseconds
 
 	// Of a member.
-	Cluster uint64           `json:"cluster,omitempty"`
-	History uint64           `json:"history,omitempty"` // raftlog.Log.DataID; 0 if unknown
-	ID      uint64           `json:"id,omitempty"`
-	Leader  uint64           `json:"leader,omitempty"`
-	Members []raftlog.Member `json:"members,omitempty"`
-	MovedTo []string         `json:"movedTo,omitempty"` // see relocate.go
-	Ready   bool             `json:"ready,omitempty"`
-	Size    int              `json:"size,omitempty"` // --cluster-size
+	Cluster uint64               `json:"cluster,omitempty"`
+	History uint64               `json:"history,omitempty"` // raftlog.Log.DataID; 0 if unknown
+	ID      uint64               `json:"id,omitempty"`
+	Leader  uint64               `json:"leader,omitempty"`
+	Members []clusterspec.Member `json:"members,omitempty"`
+	MovedTo []string             `json:"movedTo,omitempty"` // see relocate.go
+	Ready   bool                 `json:"ready,omitempty"`
+	Size    int                  `json:"size,omitempty"` // --cluster-size
 
 	KnowsStandbys bool `json:"knowsStandbys,omitempty"` // false in earlier releases
 
@@ -248,7 +249,7 @@ func (n *Node) describeAll(ctx context.Context, target string, self profile) (fo
 // inPlaceOfLoopback replaces the loopback addresses of a name with this node's listener at that port, unless the node
 // listens on loopback. Debian's /etc/hosts maps the machine's own name to 127.0.1.1.
 func (n *Node) inPlaceOfLoopback(resolved []string) []string {
-	if n.set == nil || slices.ContainsFunc(n.set.listen, listen.URL.Loopback) { // a Visitor has no settings
+	if n.set == nil || slices.ContainsFunc(n.set.listen, endpoint.URL.Loopback) { // a Visitor has no settings
 		return resolved
 	}
 	for i, address := range resolved {

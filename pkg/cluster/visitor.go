@@ -121,7 +121,7 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 		view.Size = max(view.Size, p.Size)
 		view.Foreign = split || stored.ID != 0 && p.otherCluster(stored)
 		if p.ID == p.Leader {
-			view.Leader = raftlog.Member{ID: p.ID, PeerURLs: p.claimed()}
+			view.Leader = clusterspec.Member{ID: p.ID, PeerURLs: p.claimed()}
 		}
 		if p.ID == p.Leader || view.Members == nil {
 			view.Members = p.Members
@@ -191,13 +191,13 @@ func (v Visitor) State(ctx context.Context, peerURL string) (running, serving bo
 }
 
 // Data returns the leader's data, which has the records of the members.
-func (v Visitor) Data(leader raftlog.Member) (departure.KV, error) {
+func (v Visitor) Data(leader clusterspec.Member) (departure.KV, error) {
 	n, err := v.node()
 	return n.dataAt(leader.PeerURLs), err
 }
 
 // Remove asks the leader to remove a member that is down.
-func (v Visitor) Remove(ctx context.Context, leader raftlog.Member, id uint64) error {
+func (v Visitor) Remove(ctx context.Context, leader clusterspec.Member, id uint64) error {
 	n, err := v.node()
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
@@ -84,7 +85,7 @@ func (k *witnessKeeper) serve(s grpc.ServiceRegistrar) {
 }
 
 // askPeer returns nil if peer has the same --witness, and can read record id there unless that is 0.
-func (k *witnessKeeper) askPeer(ctx context.Context, peer raftlog.Member, id uint64) error {
+func (k *witnessKeeper) askPeer(ctx context.Context, peer clusterspec.Member, id uint64) error {
 	n := k.node
 	conn := n.peers.Conn(peer.ID)
 	if conn == nil {
@@ -134,7 +135,7 @@ func (k *witnessKeeper) run(ctx context.Context) {
 }
 
 // answer shows keelson join --recover on a machine that is cut off that self leads.
-func (k *witnessKeeper) answer(ctx context.Context, self raftlog.Member) {
+func (k *witnessKeeper) answer(ctx context.Context, self clusterspec.Member) {
 	if time.Since(k.listened) < witnessbucket.AnswerInterval {
 		return
 	}

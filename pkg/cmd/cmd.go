@@ -26,8 +26,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/embed"
+	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // Exit codes.
@@ -89,7 +89,7 @@ func report(err error, stderr io.Writer) int {
 	if !errors.As(err, &logged) {
 		fmt.Fprintln(stderr, "keelson:", err)
 	}
-	if errors.Is(err, datastore.ErrRemoved) {
+	if errors.Is(err, raftlog.ErrRemoved) {
 		return exitRemoved
 	}
 	if errors.Is(err, cli.ErrUnchecked) {

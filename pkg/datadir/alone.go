@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
@@ -70,7 +71,7 @@ func (a *alone) adviseRepair(err error) error {
 	if !errors.Is(err, eventlog.ErrCorrupt) || advice.HasHint(err) {
 		return err
 	}
-	path := filepath.Join(a.dir, sqlite.FileName)
+	path := filepath.Join(a.dir, layout.Database)
 	if emptied(path) {
 		return fmt.Errorf("%w; %s", err, restoreAdvice)
 	}

@@ -47,13 +47,13 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 // noDatabase returns the error for a directory without a database.
 func noDatabase(dir string) error {
 	if served(dir) {
-		return fmt.Errorf("%s is missing, but the other files show that the directory has had data: put the database back, or see docs/damage.md", filepath.Join(dir, sqlite.FileName))
+		return fmt.Errorf("%s is missing, but the other files show that the directory has had data: put the database back, or see docs/damage.md", filepath.Join(dir, layout.Database))
 	}
-	return fmt.Errorf("%s is not a data directory of keelson: it has no %s", dir, sqlite.FileName)
+	return fmt.Errorf("%s is not a data directory of keelson: it has no %s", dir, layout.Database)
 }
 
 func inspect(ctx context.Context, dir string, progress check.Progress) (*check.Report, error) {
-	c := checker{Checker: check.New("sqlite", progress), path: filepath.Join(dir, sqlite.FileName)}
+	c := checker{Checker: check.New("sqlite", progress), path: filepath.Join(dir, layout.Database)}
 	_, node, idErr := raftlog.Identify(dir)
 	if denied(idErr) {
 		return nil, idErr
@@ -68,7 +68,7 @@ func inspect(ctx context.Context, dir string, progress check.Progress) (*check.R
 	defer c.distrustCounts()
 	in, err := sqlite.Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
-		c.Damaged(KindFile, sqlite.FileName, err)
+		c.Damaged(KindFile, layout.Database, err)
 		c.withdrawRepair(false)
 		return &c.Report, nil
 	}
@@ -185,7 +185,7 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 		err := in.CheckWAL()
 		if errors.Is(err, eventlog.ErrCorrupt) {
 			// SQLite would show old pages of the WAL over newer ones of the database.
-			c.Damaged(KindWAL, sqlite.FileName+"-wal", err)
+			c.Damaged(KindWAL, layout.Database+"-wal", err)
 			c.Note("the records were not read, because they depend on the write-ahead log; repair with --dry-run shows what can be recovered. Do not open the database with sqlite3 first: it can discard the frames that repair needs")
 			return 0, nil
 		}
@@ -195,17 +195,17 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 	} else if err := in.CheckWAL(); denied(err) {
 		return 0, err
 	} else if errors.Is(err, eventlog.ErrCorrupt) {
-		c.Note("%s-wal is incomplete, as after a power cut: the counts and the revision omit writes that a start takes from the Raft log", sqlite.FileName)
+		c.Note("%s-wal is incomplete, as after a power cut: the counts and the revision omit writes that a start takes from the Raft log", layout.Database)
 	}
 	if err := in.CheckVacuum(); errors.Is(err, sqlite.ErrForeign) { // Integrity reports other errors
-		c.Damaged(KindFile, sqlite.FileName, err)
+		c.Damaged(KindFile, layout.Database, err)
 	}
-	err := in.Integrity(ctx, check.MaxFindings+1, func(text string) { c.Found(KindFile, sqlite.FileName, "%s", text) })
+	err := in.Integrity(ctx, check.MaxFindings+1, func(text string) { c.Found(KindFile, layout.Database, "%s", text) })
 	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
 	if err != nil && c.Count() == 0 {
-		c.Damaged(KindFile, sqlite.FileName, err)
+		c.Damaged(KindFile, layout.Database, err)
 	}
 	var k check.Counters
 	if k.Floor, k.Deleted, k.Revision, err = in.Kept(); err != nil {
@@ -236,13 +236,13 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 	}
 	batches, err := in.Journal(position)
 	if errors.Is(err, eventlog.ErrCorrupt) {
-		c.Damaged(KindJournal, sqlite.JournalName, err)
+		c.Damaged(KindJournal, layout.Journal, err)
 		return nil
 	}
 	if batches > 0 {
-		c.Note("%s has the newest %d batches: the next start brings them to the database; the counts of records and keys omit them", sqlite.JournalName, batches)
+		c.Note("%s has the newest %d batches: the next start brings them to the database; the counts of records and keys omit them", layout.Journal, batches)
 	}
-	file, readErr := os.ReadFile(filepath.Join(filepath.Dir(c.path), sqlite.JournalName))
+	file, readErr := os.ReadFile(filepath.Join(filepath.Dir(c.path), layout.Journal))
 	if err != nil || readErr != nil { // without err, there is no journal
 		return err
 	}
@@ -254,7 +254,7 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 	}
 	if j.Torn {
 		c.Note("the newest entry of %s is incomplete, and the next start drops it. After a crash or a power cut it was never acknowledged. Otherwise a write may be lost; so that its revision is not used again, run: %s",
-			sqlite.JournalName, remedy.BumpCommand(c.path))
+			layout.Journal, remedy.BumpCommand(c.path))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -30,7 +31,7 @@ func OfFile(path string) driver.Offline {
 		path = at
 	}
 	_, node, _ := raftlog.Identify(filepath.Dir(path)) // without its lock file, a node still has writes in its Raft log
-	if _, err := os.Stat(path + ".lock"); (err == nil || node) && filepath.Base(path) == sqlite.FileName {
+	if _, err := os.Stat(path + ".lock"); (err == nil || node) && filepath.Base(path) == layout.Database {
 		return Place(filepath.Dir(path))
 	}
 	return databaseCopy(path)
@@ -47,7 +48,7 @@ func (c databaseCopy) Directory() string { return filepath.Dir(string(c)) }
 
 // Source implements driver.Offline.
 func (c databaseCopy) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
-	work, err := aside.Database(string(c), sqlite.FileName)
+	work, err := aside.Database(string(c), layout.Database)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c, err)
 	}
@@ -67,7 +68,7 @@ func (databaseCopy) History() archive.Blobs { return nil }
 
 // Check implements driver.Offline.
 func (c databaseCopy) Check(context.Context, check.Progress) (*check.Report, error) {
-	return nil, fmt.Errorf("%s is a copy of a database: put it in a separate directory as %s, and specify that directory", c, sqlite.FileName)
+	return nil, fmt.Errorf("%s is a copy of a database: put it in a separate directory as %s, and specify that directory", c, layout.Database)
 }
 
 // Target implements driver.Offline.

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -36,12 +38,12 @@ func TestCopyOfKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{sqlite.FileName, sqlite.FileName + "-wal", sqlite.JournalName} {
+	for _, name := range []string{layout.Database, layout.Database + "-wal", layout.Journal} {
 		if err := snapshot.CopyFile(filepath.Join(to, name), filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	src, err := OfFile(filepath.Join(to, sqlite.FileName)).Source(t.Context(), snapshot.Aside{Beside: to}, testaid.NoLog())
+	src, err := OfFile(filepath.Join(to, layout.Database)).Source(t.Context(), snapshot.Aside{Beside: to}, testaid.NoLog())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +51,7 @@ func TestCopyOfKilled(t *testing.T) {
 	if got := src.State().Revision; got != 4 {
 		t.Errorf("the copy ends at revision %d, want 4", got)
 	}
-	if _, err := os.Stat(filepath.Join(to, sqlite.JournalName)); err != nil {
+	if _, err := os.Stat(filepath.Join(to, layout.Journal)); err != nil {
 		t.Errorf("the copy was changed: %v", err)
 	}
 }
@@ -64,7 +66,7 @@ func TestNodeWithoutLockFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path, members := filepath.Join(dir, sqlite.FileName), raftlog.Members{Members: []raftlog.Member{{ID: 1}}}
+	path, members := filepath.Join(dir, layout.Database), raftlog.Members{Members: []clusterspec.Member{{ID: 1}}}
 	if err := errors.Join(log.Close(), os.Remove(path+".lock"), raftlog.Begin(dir, "", 0, raftlog.Identity{Cluster: 1, Node: 1}, members)); err != nil {
 		t.Fatal(err)
 	}

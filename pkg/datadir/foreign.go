@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 )
 
@@ -61,17 +61,17 @@ func CheckBeside(dir, beside string) error {
 		return nil
 	}
 	return fmt.Errorf("--data-dir is not set, and %s has the data of an etcd: stop that etcd, and import its data with: keelson import --from=%s --to=%s; or start keelson with --import-etcd; to begin without that data, set --data-dir",
-		beside, durable.ShellWord(beside), durable.ShellWord(dir))
+		beside, shellquote.Word(beside), shellquote.Word(dir))
 }
 
 func foreign(flag, dir, whose, at string) error {
-	to := durable.ShellWord(filepath.Clean(dir) + "-keelson")
+	to := shellquote.Word(filepath.Clean(dir) + "-keelson")
 	inPlace := ""
 	if whose == "etcd" && filepath.Clean(at) == filepath.Clean(dir) && flag == "--data-dir" {
 		inPlace = "; or start keelson here with --import-etcd"
 	}
 	return driver.ErrNamesSetting.Errorf("%s: %s belongs to %s: stop it, and import its data with: keelson import --from=%s --to=%s; then start keelson with --data-dir=%s%s",
-		flag, dir, whose, durable.ShellWord(at), to, to, inPlace)
+		flag, dir, whose, shellquote.Word(at), to, to, inPlace)
 }
 
 // isKine reports whether the file at path is a database with kine's table. The definition

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -162,10 +163,10 @@ func (im *importer) Finish(_ context.Context, head eventlog.Head) error {
 // those of its nodes are made of a digest of the log, among others, so that nodes
 // which were made of other snapshots do not know each other.
 type newCluster struct {
-	name    string           // of the node
-	members []raftlog.Member // their names and peer URLs, the same for each node
-	token   string           // tells the cluster from others with the same peer URLs
-	walDir  string           // of the node
+	name    string               // of the node
+	members []clusterspec.Member // their names and peer URLs, the same for each node
+	token   string               // tells the cluster from others with the same peer URLs
+	walDir  string               // of the node
 }
 
 // resolveNew returns the new cluster that cfg names.
@@ -174,7 +175,7 @@ func resolveNew(cfg *driver.Config) (*newCluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(members, func(m raftlog.Member) bool { return m.Name == cfg.Name })
+	at := slices.IndexFunc(members, func(m clusterspec.Member) bool { return m.Name == cfg.Name })
 	if at < 0 {
 		return nil, fmt.Errorf("--initial-cluster does not have this node, %q: set --name", cfg.Name)
 	}
@@ -189,8 +190,8 @@ func resolveNew(cfg *driver.Config) (*newCluster, error) {
 // begin makes dir, which already has the data, the data directory of the node. Until
 // then a server refuses it: see layout.Restoring.
 func (c *newCluster) begin(dir string, position eventlog.Position, digest []byte) error {
-	cluster, members := raftlog.NewMembers(fmt.Sprintf("%s %x", c.token, digest), c.members)
-	at := slices.IndexFunc(members, func(m raftlog.Member) bool { return m.Name == c.name })
+	cluster, members := clusterspec.NewMembers(fmt.Sprintf("%s %x", c.token, digest), c.members)
+	at := slices.IndexFunc(members, func(m clusterspec.Member) bool { return m.Name == c.name })
 	id := raftlog.Identity{Cluster: cluster, Node: members[at].ID}
 	if err := raftlog.Begin(dir, c.walDir, position, id, raftlog.Members{Members: members}); err != nil {
 		return fmt.Errorf("the data is restored, but making it a cluster node's has failed; run the restore again: %w", err)

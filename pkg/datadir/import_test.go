@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -21,8 +22,8 @@ type keys struct {
 	last string
 }
 
-func (k keys) State() snapshot.State { return snapshot.State{Revision: k.n + 1} }
-func (keys) Close() error            { return nil }
+func (k keys) State() mvcc.State { return mvcc.State{Revision: k.n + 1} }
+func (keys) Close() error        { return nil }
 
 func (k keys) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	for i := int64(2); i <= k.n+1; i++ {

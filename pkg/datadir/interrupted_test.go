@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -27,7 +27,7 @@ func TestRestoreEndsBeforeRaftLog(t *testing.T) {
 		if err := restore(t, dir, "a", failing, src, replace); err == nil {
 			t.Fatal("restored without a Raft log")
 		}
-		if _, err := Place(dir).Open(t.Context(), &datastore.Config{}, nil); !errors.Is(err, layout.ErrRestoring) {
+		if _, err := Place(dir).Open(t.Context(), &driver.Config{}, nil); !errors.Is(err, layout.ErrRestoring) {
 			t.Errorf("a start: %v", err)
 		}
 		if report, err := Place(dir).Check(t.Context(), func(int64, int64) {}); err != nil || report.Count() == 0 {
@@ -44,10 +44,10 @@ func TestRestoreEndsBeforeRaftLog(t *testing.T) {
 		if err := raftlog.Forget(dir); err != nil {
 			t.Fatal(err)
 		}
-		if err := restore(t, dir, "", datastore.ClusterConfig{}, src, false); !errors.Is(err, datalog.ErrExists) {
+		if err := restore(t, dir, "", driver.ClusterConfig{}, src, false); !errors.Is(err, datalog.ErrExists) {
 			t.Errorf("a restore over the data: %v", err)
 		}
-		if err := restore(t, dir, "", datastore.ClusterConfig{}, src, true); err != nil {
+		if err := restore(t, dir, "", driver.ClusterConfig{}, src, true); err != nil {
 			t.Fatal(err)
 		}
 		if _, node, err := raftlog.Identify(dir); node || err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -21,7 +20,7 @@ func checkLost(ctx context.Context, dir string) error {
 	if _, node, err := raftlog.Identify(dir); err != nil || node {
 		return err
 	}
-	path := filepath.Join(dir, sqlite.FileName)
+	path := filepath.Join(dir, layout.Database)
 	if memberfile.Load(dir).Former != 0 { // the node has set its database aside, and gets the leader's
 		return nil
 	}

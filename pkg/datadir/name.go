@@ -13,7 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
 
@@ -32,7 +32,7 @@ type name struct {
 func (n *name) get(empty bool) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	path := filepath.Join(n.dir, sqlite.NameFile)
+	path := filepath.Join(n.dir, layout.BackupID)
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // TestDamagedName follows the advice, after which the old backups still belong to the data.
@@ -16,7 +16,7 @@ func TestDamagedName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(n.dir, sqlite.NameFile)
+	path := filepath.Join(n.dir, layout.BackupID)
 	if err := os.WriteFile(path, []byte("garbage"), 0o600); err != nil {
 		t.Fatal(err)
 	}

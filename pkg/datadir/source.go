@@ -32,7 +32,7 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	dir := string(p)
 	if _, err := missingFile(dir); err != nil {
 		// Opening the directory would remove the evidence, and the server would not notice.
-		path := filepath.Join(dir, sqlite.FileName)
+		path := filepath.Join(dir, layout.Database)
 		logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, remedy.RepairCommand(path))
 		return databaseCopy(path).Source(ctx, aside, logger)
 	}
@@ -71,9 +71,9 @@ func missingFile(dir string) (string, error) {
 		return "", nil // open reports it
 	}
 	defer in.Close()
-	name := sqlite.FileName + "-wal"
+	name := layout.Database + "-wal"
 	if err = in.CheckWAL(); err == nil {
-		name = sqlite.JournalName
+		name = layout.Journal
 		_, err = in.Journal(math.MaxInt64)
 	}
 	if !errors.Is(err, sqlitefile.ErrMissing) {
@@ -83,7 +83,7 @@ func missingFile(dir string) (string, error) {
 }
 
 func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, error) {
-	if _, err := os.Stat(filepath.Join(dir, sqlite.FileName)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, layout.Database)); errors.Is(err, fs.ErrNotExist) {
 		return nil, noDatabase(dir)
 	} else if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	if err == nil {
 		to, err = in.LeadsTo(at)
 	}
-	const without = "to use the database without these writes, copy " + sqlite.FileName + " and " + sqlite.FileName + "-wal into a directory of their own"
+	const without = "to use the database without these writes, copy " + layout.Database + " and " + layout.Database + "-wal into a directory of their own"
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)

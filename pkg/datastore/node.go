@@ -1,6 +1,9 @@
+// Package datastore declares a node of a cluster.
 package datastore
 
 import (
+	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/server"
 )
@@ -8,7 +11,7 @@ import (
 // Node is a Store of replicated data: one node of a cluster, in which each node has its
 // own copy.
 type Node interface {
-	Store
+	driver.Backend
 	server.Cluster
 
 	// IDs returns the ids of the cluster and of this node.
@@ -24,7 +27,7 @@ type Node interface {
 	MinLeaseTTL() int64
 
 	// PeerURLs returns the URLs where the node listens for other nodes.
-	PeerURLs() []listen.URL
+	PeerURLs() []endpoint.URL
 
 	// Certificates returns the certificates that other nodes see; nil without TLS.
 	Certificates() *listen.Certs

@@ -29,10 +29,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/memory"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -40,7 +40,7 @@ import (
 )
 
 // All has every datastore. A new one gets its line here.
-var All = []datastore.Driver{
+var All = []driver.Driver{
 	datadir.Driver{},
 	postgres.Driver{},
 	mysql.Driver{},
@@ -48,7 +48,7 @@ var All = []datastore.Driver{
 }
 
 // Find returns the driver of a URL, or of a scheme alone; nil if there is none.
-func Find(text string) datastore.Driver {
+func Find(text string) driver.Driver {
 	scheme, _, _ := strings.Cut(text, "://")
 	for _, d := range All {
 		if slices.Contains(d.Schemes(), strings.ToLower(scheme)) {
@@ -79,7 +79,7 @@ func HasSecret(text string) bool {
 }
 
 // Directory returns the place of a data directory on this machine.
-func Directory(dir string) datastore.Place { return datadir.Place(dir) }
+func Directory(dir string) driver.Location { return datadir.Place(dir) }
 
 // IsNode reports whether dir is the data directory of a cluster node. It returns false if
 // that cannot be read: opening the data reports the cause.
@@ -90,13 +90,13 @@ func IsNode(dir string) bool {
 
 // StartsAsNode reports whether a server with cfg and its data in dir is, or becomes, a cluster node.
 // Opening the data reports settings that cannot work.
-func StartsAsNode(dir string, cfg *datastore.Config) bool {
+func StartsAsNode(dir string, cfg *driver.Config) bool {
 	node, _ := cluster.Is(dir, cfg)
 	return node
 }
 
 // Members returns the members that the stopped node in dir last knew, or nil if that cannot be read.
-func Members(dir string) []raftlog.Member {
+func Members(dir string) []clusterspec.Member {
 	in, err := raftlog.Inspect(dir)
 	if err != nil || dir == "" {
 		return nil
@@ -106,7 +106,7 @@ func Members(dir string) []raftlog.Member {
 
 // OfFile returns the data that the SQLite database at path belongs to, or is a copy of.
 // It returns nil if the database is not keelson's.
-func OfFile(path string) datastore.Offline { return datadir.OfFile(path) }
+func OfFile(path string) driver.Offline { return datadir.OfFile(path) }
 
 // IsDataDirFile reports whether path is the database of a data directory, and not a copy.
 func IsDataDirFile(path string) bool {
@@ -120,7 +120,7 @@ func CheckBeside(dir, beside string) error { return datadir.CheckBeside(dir, bes
 
 // Place returns the place that --datastore names with a scheme or a URL. dataDir is the
 // directory of the server.
-func Place(text, dataDir string) (datastore.Place, error) {
+func Place(text, dataDir string) (driver.Location, error) {
 	if d := Find(text); d != nil {
 		p, err := d.Place(text, dataDir)
 		if errors.Is(err, driver.ErrNamesSetting) {

@@ -44,7 +44,7 @@ func contains(dir, path string) bool {
 }
 
 func whyRefused(path, dir string) string {
-	me, place := userName(os.Geteuid()), ShellWord(dir)
+	me, place := userName(os.Geteuid()), shellquote.Word(dir)
 	if os.Geteuid() == 0 {
 		return fmt.Sprintf("even root has no access, as with NFS (root_squash), SELinux, AppArmor, or a container without CAP_DAC_OVERRIDE: allow access there, or run keelson as the owner of %s", place)
 	}
@@ -103,6 +103,3 @@ func userName(uid int) string {
 	}
 	return id
 }
-
-// ShellWord returns text as it is written in a command line.
-func ShellWord(text string) string { return shellquote.Word(text) }

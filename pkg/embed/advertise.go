@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 // defaultAdvertise returns the client URLs for the member list if
@@ -15,7 +15,7 @@ import (
 // use each of them. So a URL that only this machine can reach is in it only if there is
 // no other.
 func (s *Server) defaultAdvertise() []string {
-	var urls []listen.URL
+	var urls []endpoint.URL
 	best := viaUnixSocket
 	for _, b := range s.listeners {
 		if b.metrics {
@@ -23,13 +23,13 @@ func (s *Server) defaultAdvertise() []string {
 		}
 		switch r := reachabilityOf(b.url); {
 		case r > best:
-			best, urls = r, []listen.URL{b.url}
+			best, urls = r, []endpoint.URL{b.url}
 		case r == best:
 			urls = append(urls, b.url)
 		}
 	}
 	warning := ""
-	if n := s.backend.node; n != nil && best != viaNetwork && urls[0].Network() != "unix" && !slices.ContainsFunc(n.PeerURLs(), listen.URL.Loopback) {
+	if n := s.backend.node; n != nil && best != viaNetwork && urls[0].Network() != "unix" && !slices.ContainsFunc(n.PeerURLs(), endpoint.URL.Loopback) {
 		warning = "clients on other machines cannot use this node's URLs in the member list: set --advertise-client-urls"
 	}
 	advertise := make([]string, len(urls))
@@ -51,7 +51,7 @@ func (s *Server) defaultAdvertise() []string {
 }
 
 // hostOf returns the host by which clients reach u, and a warning if some may not.
-func (s *Server) hostOf(u listen.URL) (host, doubt string) {
+func (s *Server) hostOf(u endpoint.URL) (host, doubt string) {
 	hosts := []string{u.Host()}
 	switch {
 	case u.Wildcard():
@@ -88,7 +88,7 @@ const (
 	viaNetwork
 )
 
-func reachabilityOf(u listen.URL) reachability {
+func reachabilityOf(u endpoint.URL) reachability {
 	switch {
 	case u.Network() == "unix":
 		return viaUnixSocket

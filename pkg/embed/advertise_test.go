@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -20,10 +21,10 @@ import (
 // peerURLs is a node that listens there for others.
 type peerURLs struct {
 	datastore.Node
-	urls []listen.URL
+	urls []endpoint.URL
 }
 
-func (p peerURLs) PeerURLs() []listen.URL { return p.urls }
+func (p peerURLs) PeerURLs() []endpoint.URL { return p.urls }
 
 // TestAdvertisedByDefault: clients are told what all of them can use, or the log
 // says which flag is needed.
@@ -34,11 +35,11 @@ func TestAdvertisedByDefault(t *testing.T) {
 	}
 	address := wildcardHosts(system.Host{}, "0.0.0.0")[0]
 	peers := func(url string) datastore.Node {
-		u, err := listen.ParseURL(url)
+		u, err := endpoint.ParseURL(url)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return peerURLs{urls: []listen.URL{u}}
+		return peerURLs{urls: []endpoint.URL{u}}
 	}
 	const flag = "--advertise-client-urls"
 	for _, tc := range []struct {
@@ -70,7 +71,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.listeners = []boundListener{{url: listen.URL{Scheme: "http", Address: "10.0.0.9:9"}, metrics: true}}
+			s.listeners = []boundListener{{url: endpoint.URL{Scheme: "http", Address: "10.0.0.9:9"}, metrics: true}}
 			for _, u := range urls {
 				s.listeners = append(s.listeners, boundListener{url: u})
 			}

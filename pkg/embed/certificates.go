@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -137,7 +138,7 @@ func (s *Server) makeCertificate() (err error) {
 	}
 	urls := slices.Concat(s.set.client, s.set.metrics, s.set.http)
 	for _, text := range s.set.advertise {
-		if u, err := listen.ParseURL(text); err == nil {
+		if u, err := endpoint.ParseURL(text); err == nil {
 			urls = append(urls, u)
 		}
 	}

@@ -4,11 +4,11 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -51,10 +51,10 @@ func expectIDAtStart(t *testing.T, cfg Config, when string, want uint64) {
 // restoreWithToken replaces the data of s with that of the directory from.
 func restoreWithToken(t *testing.T, s *sqlStore, from, token string) {
 	t.Helper()
-	place := map[string]datastore.Place{
+	place := map[string]driver.Location{
 		"sqlite": datadir.Place(s.cfg.DataDir), "pgx": postgres.Place(s.cfg.Datastore), "mysql": mysql.Place(s.cfg.Datastore),
 	}[s.driver]
-	target, err := place.Target(&datastore.Config{Cluster: ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
+	target, err := place.Target(&driver.Config{Cluster: ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
 	testaid.Must(t, err)
 	source, err := datadir.Place(from).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
 	testaid.Must(t, err)
@@ -86,7 +86,7 @@ func TestClusterID(t *testing.T) {
 		expectID(t, running, "restored without a token", idReleased)
 		before := running.backend.Now()
 		restoreWithToken(t, s, source, "pod-2")
-		for now := before; now.Log == before.Log || now.Phase != datastore.Serving; now = running.backend.Now() {
+		for now := before; now.Log == before.Log || now.Phase != driver.Serving; now = running.backend.Now() {
 			select {
 			case <-now.Next:
 			case <-testaid.Context(t).Done():

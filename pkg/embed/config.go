@@ -17,12 +17,13 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/health/ping"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/compactor"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/memlimit"
@@ -49,18 +50,18 @@ const (
 	DefaultResponseBytes        = server.DefaultResponseBytes
 	DefaultSlowRequest          = 300 * time.Millisecond
 	DefaultDrainTimeout         = 10 * time.Second
-	DefaultClusterToken         = datastore.DefaultClusterToken
+	DefaultClusterToken         = driver.DefaultClusterToken
 )
 
 // The values of ClusterConfig.InitialClusterState.
 const (
-	ClusterStateNew      = datastore.ClusterStateNew
-	ClusterStateExisting = datastore.ClusterStateExisting
+	ClusterStateNew      = driver.ClusterStateNew
+	ClusterStateExisting = driver.ClusterStateExisting
 )
 
 // ErrConfig: the configuration cannot work; the message says what to change.
 // Nothing was started.
-var ErrConfig = datastore.ErrConfig
+var ErrConfig = driver.ErrConfig
 
 // Config says what to serve and where. The zero value serves SQLite in
 // ./default.keelson on a unix socket there and on http://127.0.0.1:2379;
@@ -204,24 +205,24 @@ type Config struct {
 }
 
 // TLS is how https and unixs URLs are secured.
-type TLS = listen.TLSConfig
+type TLS = endpoint.TLSConfig
 
 // ClusterConfig says how a node takes part in a cluster.
-type ClusterConfig = datastore.ClusterConfig
+type ClusterConfig = driver.ClusterConfig
 
 // settings is a Config that was understood.
 type settings struct {
 	Config
-	place          datastore.Place
-	data           datastore.Config
+	place          driver.Location
+	data           driver.Config
 	etcd           string // the directory whose data is to be taken over; see findEtcd
 	etcdDefaultDir string // where an etcd would have its data; empty if DataDir was set
 	noSocket       bool   // the path of the default one is too long
-	client         []listen.URL
-	metrics        []listen.URL
-	http           []listen.URL // of ListenClientHTTPURLs
-	unreachable    []string     // of AdvertiseClientURLs: clients are told others
-	advertise      []string     // empty: what the client listeners turn out to be
+	client         []endpoint.URL
+	metrics        []endpoint.URL
+	http           []endpoint.URL // of ListenClientHTTPURLs
+	unreachable    []string       // of AdvertiseClientURLs: clients are told others
+	advertise      []string       // empty: what the client listeners turn out to be
 	tls            listen.TLSFiles
 	origins        *http.CrossOriginProtection // of CORS
 	weakSuites     []string                    // of TLS.CipherSuites: they are not offered
@@ -371,7 +372,7 @@ func (s *settings) resolveData() (err error) {
 
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
-	s.data = datastore.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
+	s.data = driver.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
 	s.data.Actions, s.data.Host = s.actions, s.Host
 	s.data.S3 = service.S3Options(s.Host, &s.Backup)
 	s.data.LazySync = s.LazySync
@@ -384,7 +385,7 @@ func (s *settings) validateData() error {
 func (s *settings) resolveURLs() (err error) {
 	if len(s.ListenClientURLs) == 0 {
 		s.ListenClientURLs = []string{DefaultClientURL}
-		socket := listen.URL{Scheme: "unix", Address: filepath.Join(s.DataDir, DefaultSocketName)}
+		socket := endpoint.URL{Scheme: "unix", Address: filepath.Join(s.DataDir, DefaultSocketName)}
 		if s.noSocket = len(socket.Address) > listen.MaxSocketPath; !s.noSocket {
 			s.ListenClientURLs = []string{socket.String(), DefaultClientURL}
 		}
@@ -403,7 +404,7 @@ func (s *settings) resolveURLs() (err error) {
 			return fmt.Errorf("--listen-client-urls and --listen-metrics-urls: %s is listed twice: name each address once", u)
 		}
 	}
-	for _, list := range [][]listen.URL{s.client, s.metrics, s.http} {
+	for _, list := range [][]endpoint.URL{s.client, s.metrics, s.http} {
 		for i := range list {
 			if list[i].Network() == "unix" {
 				if list[i].Address, err = filepath.Abs(list[i].Address); err != nil {
@@ -431,8 +432,8 @@ func (s *settings) resolveURLs() (err error) {
 func (s *settings) secure() bool { return s.firstSecure() != nil }
 
 // firstSecure is the first URL with TLS, or nil.
-func (s *settings) firstSecure() *listen.URL {
-	for _, list := range [][]listen.URL{s.client, s.metrics, s.http} {
+func (s *settings) firstSecure() *endpoint.URL {
+	for _, list := range [][]endpoint.URL{s.client, s.metrics, s.http} {
 		for i := range list {
 			if list[i].Secure() {
 				return &list[i]

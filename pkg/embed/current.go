@@ -8,7 +8,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -43,7 +42,7 @@ func (g *generation) served() server.Generation {
 // as long as the database answers.
 func (b *backend) leader() (lost <-chan struct{}, ok bool) {
 	m := b.now.Load()
-	if m.phase != datastore.Serving {
+	if m.phase != driver.Serving {
 		return nil, false
 	}
 	return m.generation.data.Answers()

@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
@@ -187,7 +188,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	// Open the data before the addresses: its lock says whether a socket in the data directory may be replaced.
 	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
 	s.set.data.OnClusterID = s.clusterID.Store
-	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u listen.URL) bool { return u.Network() != "unix" })
+	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u endpoint.URL) bool { return u.Network() != "unix" })
 	startup.Wait(ctx, "opening "+s.set.place.String())
 	stop = s.explainWaits(ctx, health.WaitingHeader, reason)
 	s.backend, err = openBackend(ctx, s.set)

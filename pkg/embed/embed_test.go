@@ -55,10 +55,10 @@ func clientOf(t *testing.T, s *Server) *clientv3.Client {
 	return etcdtest.Connect(t, clientv3.Config{Endpoints: s.Endpoints()})
 }
 
-// fetch gets a path over the network or the unix socket of endpoint.
-func fetch(t *testing.T, endpoint, path string) (int, string) {
+// fetch gets a path over the network or the unix socket of address.
+func fetch(t *testing.T, address, path string) (int, string) {
 	t.Helper()
-	u, err := listen.ParseURL(endpoint)
+	u, err := endpoint.ParseURL(address)
 	if err != nil {
 		t.Fatal(err)
 	}

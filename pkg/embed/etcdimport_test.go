@@ -13,7 +13,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/etcddir"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -102,7 +101,7 @@ func TestImportEtcd(t *testing.T) {
 
 		etcdsData(t, data, "3") // as somebody restores a backup with etcd's tools
 		expect("two kinds of data", take, "", "move that away")
-		for _, old := range []string{sqlite.FileName, sqlite.FileName + "-wal", "raft"} {
+		for _, old := range []string{layout.Database, layout.Database + "-wal", "raft"} {
 			if err := os.RemoveAll(filepath.Join(data, old)); err != nil {
 				t.Fatal(err)
 			}

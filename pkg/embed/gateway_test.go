@@ -16,15 +16,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
-// postJSON sends a request to endpoint, for as long as the test runs, and
+// postJSON sends a request to address, for as long as the test runs, and
 // returns the status, the HTTP version and the body as a stream.
-func postJSON(t *testing.T, endpoint string, config *tls.Config, path, body string) (status, proto int, stream io.Reader) {
+func postJSON(t *testing.T, address string, config *tls.Config, path, body string) (status, proto int, stream io.Reader) {
 	t.Helper()
-	u, err := listen.ParseURL(endpoint)
+	u, err := endpoint.ParseURL(address)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -119,7 +120,7 @@ func (s *settings) judgePeers() (warnings []string) {
 }
 
 // peerURLs returns those that the settings make a node listen on. A node with a token may choose one itself, which is secure.
-func (s *settings) peerURLs() []listen.URL {
+func (s *settings) peerURLs() []endpoint.URL {
 	urls := s.Cluster.ListenPeerURLs
 	if len(urls) == 0 {
 		urls = s.Cluster.InitialAdvertisePeerURLs

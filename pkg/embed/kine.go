@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
@@ -152,7 +153,7 @@ func checkAddresses(ctx context.Context, c *Config) error {
 }
 
 // checkSocket does not create the socket itself: scripts take its appearance for readiness.
-func checkSocket(ctx context.Context, u listen.URL, opt listen.SocketOptions) error {
+func checkSocket(ctx context.Context, u endpoint.URL, opt listen.SocketOptions) error {
 	if path, err := filepath.Abs(u.Address); err == nil && len(path) > listen.MaxSocketPath {
 		return fmt.Errorf("%w: %s is longer than the %d bytes of a unix socket's path: choose a shorter one", takeover.ErrRefused, path, listen.MaxSocketPath)
 	}
@@ -178,7 +179,7 @@ func checkSocket(ctx context.Context, u listen.URL, opt listen.SocketOptions) er
 		}
 	}
 	probe := filepath.Join(dir, rand.Text())
-	l, err := listen.Listen(ctx, listen.URL{Scheme: "unix", Address: probe[:min(len(probe), listen.MaxSocketPath)]}, opt)
+	l, err := listen.Listen(ctx, endpoint.URL{Scheme: "unix", Address: probe[:min(len(probe), listen.MaxSocketPath)]}, opt)
 	if err != nil {
 		return fmt.Errorf("cannot create %s: %w", u, err)
 	}

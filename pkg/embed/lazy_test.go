@@ -17,7 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/format/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
@@ -45,7 +45,7 @@ func TestLazySyncPowerCut(t *testing.T) {
 
 	cut := testaid.ShortDir(t)
 	testaid.Must(t, os.CopyFS(cut, os.DirFS(cfg.DataDir)))
-	testaid.Must(t, os.Remove(filepath.Join(cut, sqlitefile.LazyName)))
+	testaid.Must(t, os.Remove(filepath.Join(cut, layout.Lazy)))
 	testaid.Must(t, s.Close())
 	testaid.Must(t, errors.Join(os.RemoveAll(cfg.DataDir), os.CopyFS(cfg.DataDir, os.DirFS(cut))))
 
@@ -110,7 +110,7 @@ func TestLazySyncReportsStall(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	s, logged := start(t, Config{DataDir: dir, LazySync: time.Hour, WarningUnaryRequestDuration: 300 * time.Millisecond})
-	db, err := sql.Open("sqlite", filepath.Join(dir, sqlitefile.DatabaseName)+"?_txlock=immediate&_pragma=busy_timeout(60000)")
+	db, err := sql.Open("sqlite", filepath.Join(dir, layout.Database)+"?_txlock=immediate&_pragma=busy_timeout(60000)")
 	testaid.Must(t, err)
 	defer db.Close()
 	tx, err := db.Begin()

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -13,8 +14,8 @@ import (
 
 // boundListener is a listener and its URL.
 type boundListener struct {
-	net.Listener            // nil if it is that of another URL: see both
-	url          listen.URL // with the port it got
+	net.Listener              // nil if it is that of another URL: see both
+	url          endpoint.URL // with the port it got
 	metrics      bool
 	certs        *listen.Certs // nil without TLS
 	both         bool          // an https and an http URL have this address
@@ -41,7 +42,7 @@ func (s *Server) listenAll(ctx context.Context) error {
 	return err
 }
 
-func (s *Server) listen(ctx context.Context, urls []listen.URL, metrics bool) error {
+func (s *Server) listen(ctx context.Context, urls []endpoint.URL, metrics bool) error {
 	for _, u := range urls {
 		if s.shareListener(u, metrics) {
 			continue
@@ -84,7 +85,7 @@ func (s *Server) addListener(b boundListener) {
 
 // shareListener reports whether an existing listener has the address of u, with only one of
 // the two using TLS. That listener then serves both.
-func (s *Server) shareListener(u listen.URL, metrics bool) bool {
+func (s *Server) shareListener(u endpoint.URL, metrics bool) bool {
 	i := slices.IndexFunc(s.listeners, func(b boundListener) bool {
 		return b.metrics == metrics && b.url.SamePlace(u) && b.url.Secure() != u.Secure()
 	})
@@ -97,7 +98,7 @@ func (s *Server) shareListener(u listen.URL, metrics bool) bool {
 }
 
 // reachable is u as a client on this machine writes it.
-func reachable(u listen.URL) listen.URL {
+func reachable(u endpoint.URL) endpoint.URL {
 	if !u.Wildcard() {
 		return u
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // TestAnyDirectoryName: a data directory may have any name, the default socket is
@@ -90,7 +90,7 @@ func TestForeignData(t *testing.T) {
 			}
 			continue
 		}
-		want := fmt.Sprintf("keelson import --from=%s --to=%s;", durable.ShellWord(filepath.Join(dir, tt.from)), durable.ShellWord(dir+"-keelson"))
+		want := fmt.Sprintf("keelson import --from=%s --to=%s;", shellquote.Word(filepath.Join(dir, tt.from)), shellquote.Word(dir+"-keelson"))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v; want it to say %s", tt.file, err, want)
 		}
@@ -98,7 +98,7 @@ func TestForeignData(t *testing.T) {
 		if err := elsewhere.Validate(); (err == nil) != (tt.from != ".") {
 			t.Errorf("%s, with the data in PostgreSQL: %v", tt.file, err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, sqlite.FileName), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, layout.Database), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := (Config{DataDir: dir}).Validate(); err != nil {
@@ -164,7 +164,7 @@ func TestBesideEtcdsData(t *testing.T) {
 			t.Errorf("%+v: %v", cfg, err)
 		}
 	}
-	if err := errors.Join(os.Mkdir("n.keelson", 0o700), os.WriteFile(filepath.Join("n.keelson", sqlite.FileName), nil, 0o600)); err != nil {
+	if err := errors.Join(os.Mkdir("n.keelson", 0o700), os.WriteFile(filepath.Join("n.keelson", layout.Database), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if err := (Config{Name: "n"}).Validate(); err != nil {

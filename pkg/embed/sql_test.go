@@ -13,11 +13,11 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 // sqlStore is a datastore, and an administrator's connection to its database.
@@ -34,7 +34,7 @@ type sqlStore struct {
 func sqliteStore(t *testing.T) *sqlStore {
 	dir := testaid.ShortDir(t)
 	return &sqlStore{
-		cfg: Config{DataDir: dir}, driver: "sqlite", dsn: "file:" + filepath.Join(dir, sqlite.FileName) + "?_pragma=busy_timeout(30000)",
+		cfg: Config{DataDir: dir}, driver: "sqlite", dsn: "file:" + filepath.Join(dir, layout.Database) + "?_pragma=busy_timeout(30000)",
 		selectLive: "SELECT CAST(key AS BLOB), revision, value FROM live",
 		released: []string{"DROP TABLE cluster", "DROP VIEW live", `CREATE VIEW live AS
 			SELECT CAST(key AS TEXT) AS key, revision, value FROM log

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -18,7 +19,7 @@ func TestSocketUser(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "acl")
 	testaid.Must(t, errors.Join(err, os.Chmod(dir, 0o755)))
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	u := URL{Scheme: "unix", Address: dir + "/s"}
+	u := endpoint.URL{Scheme: "unix", Address: dir + "/s"}
 	if _, err := Listen(t.Context(), u, SocketOptions{User: "no-such-user"}); !errors.Is(err, user.UnknownUserError("no-such-user")) {
 		t.Fatalf("an unknown user: %v", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 )
 
 const day = 24 * time.Hour
@@ -90,7 +92,7 @@ func (c *Certs) Refusal(urls []string) error {
 		return fmt.Errorf("%s is not valid until %s", c.files.CertFile, leaf.NotBefore.UTC().Format(time.RFC3339))
 	}
 	for _, text := range urls {
-		u, err := ParseURL(text)
+		u, err := endpoint.ParseURL(text)
 		if err == nil && u.Secure() && u.Network() == "tcp" && first.VerifyHostname(u.Host()) == nil && leaf.VerifyHostname(u.Host()) != nil {
 			return fmt.Errorf("%s is no longer valid for %s", c.files.CertFile, u.Host())
 		}

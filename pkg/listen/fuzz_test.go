@@ -3,6 +3,8 @@ package listen
 import (
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 )
 
 // FuzzParseURLs: a list is refused with a message of one line, or each URL in
@@ -27,7 +29,7 @@ func FuzzParseURLs(f *testing.F) {
 			if u.Address == "" || u.Secure() != (u.Scheme == "https" || u.Scheme == "unixs") || u.Wildcard() && u.Loopback() {
 				t.Fatalf("%q: %+v", list, u)
 			}
-			again, err := ParseURL(u.String())
+			again, err := endpoint.ParseURL(u.String())
 			if err != nil && u.Network() == "unix" {
 				continue // a path may hold what a URL escapes
 			}

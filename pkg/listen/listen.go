@@ -24,6 +24,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
 )
 
@@ -52,7 +53,7 @@ type SocketOptions struct {
 
 // Listen opens the socket of u, without TLS. A unix socket that nobody serves
 // any more is replaced; one that is served is ErrInUse.
-func Listen(ctx context.Context, u URL, opt SocketOptions) (net.Listener, error) {
+func Listen(ctx context.Context, u endpoint.URL, opt SocketOptions) (net.Listener, error) {
 	if u.Network() == "unix" {
 		return listenUnix(ctx, u.Address, opt)
 	}

@@ -9,10 +9,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 )
 
 func TestParseURL(t *testing.T) {
-	for in, want := range map[string]URL{
+	for in, want := range map[string]endpoint.URL{
 		"http://127.0.0.1:2379":    {Scheme: "http", Address: "127.0.0.1:2379"},
 		"https://[::1]:2379":       {Scheme: "https", Address: "[::1]:2379"},
 		"http://:2379":             {Scheme: "http", Address: ":2379"},
@@ -22,7 +24,7 @@ func TestParseURL(t *testing.T) {
 		"unix://data/k.sock":       {Scheme: "unix", Address: "data/k.sock"},
 		"unix:k.sock":              {Scheme: "unix", Address: "k.sock"},
 	} {
-		if got, err := ParseURL(in); err != nil || got != want {
+		if got, err := endpoint.ParseURL(in); err != nil || got != want {
 			t.Errorf("%s: %+v, %v, want %+v", in, got, err, want)
 		}
 	}
@@ -36,7 +38,7 @@ func TestParseURL(t *testing.T) {
 		"unix://":                "has no socket path",
 		"":                       "scheme must be",
 	} {
-		if _, err := ParseURL(in); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := endpoint.ParseURL(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want it to say %q", in, err, want)
 		}
 	}
@@ -57,11 +59,11 @@ func TestSocketURL(t *testing.T) {
 		"/größe/\"x\"\n'*$(y)": "unix:///größe/%22x%22%0A%27%2A%24%28y%29",
 		"/\xff":                "unix:///%FF",
 	} {
-		u := URL{Scheme: "unix", Address: path}
+		u := endpoint.URL{Scheme: "unix", Address: path}
 		if u.String() != want {
 			t.Errorf("%q: %s, want %s", path, u, want)
 		}
-		if again, err := ParseURL(want); err != nil || again != u {
+		if again, err := endpoint.ParseURL(want); err != nil || again != u {
 			t.Errorf("%s is read as %+v, %v", want, again, err)
 		}
 	}
@@ -78,7 +80,7 @@ func TestURLReach(t *testing.T) {
 		"http://:1":          {false, true},
 		"unix:///k":          {true, false},
 	} {
-		u, err := ParseURL(in)
+		u, err := endpoint.ParseURL(in)
 		if got := [2]bool{u.Loopback(), u.Wildcard()}; err != nil || got != want {
 			t.Errorf("%s: loopback, wildcard = %v (%v), want %v", in, got, err, want)
 		}
@@ -97,7 +99,7 @@ func TestUnixSocketMode(t *testing.T) {
 		{SocketOptions{Group: gid, Mode: 0o620}, 0o620},
 	} {
 		path := filepath.Join(t.TempDir(), "run", "k.sock")
-		l, err := Listen(t.Context(), URL{Scheme: "unix", Address: path}, tt.opt)
+		l, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: path}, tt.opt)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,7 +119,7 @@ func TestUnixSocketMode(t *testing.T) {
 			t.Errorf("socket left behind: %v", err)
 		}
 	}
-	_, err := Listen(t.Context(), URL{Scheme: "unix", Address: filepath.Join(t.TempDir(), "k")}, SocketOptions{Group: "no-such-group"})
+	_, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: filepath.Join(t.TempDir(), "k")}, SocketOptions{Group: "no-such-group"})
 	if err == nil || !strings.Contains(err.Error(), "no-such-group") {
 		t.Errorf("unknown group: %v", err)
 	}
@@ -132,43 +134,43 @@ func TestWhatIsInTheWay(t *testing.T) {
 	}
 	l.SetUnlinkOnClose(false)
 	_ = l.Close()
-	fresh, err := Listen(t.Context(), URL{Scheme: "unix", Address: stale}, SocketOptions{})
+	fresh, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: stale}, SocketOptions{})
 	if err != nil {
 		t.Fatalf("a stale socket must be replaced: %v", err)
 	}
 	defer func() { _ = fresh.Close() }()
 
-	if _, err := Listen(t.Context(), URL{Scheme: "unix", Address: stale}, SocketOptions{}); !errors.Is(err, ErrInUse) {
+	if _, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: stale}, SocketOptions{}); !errors.Is(err, ErrInUse) {
 		t.Errorf("a live socket: %v", err)
 	}
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Listen(t.Context(), URL{Scheme: "unix", Address: file}, SocketOptions{}); err == nil || !strings.Contains(err.Error(), "not a socket") {
+	if _, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: file}, SocketOptions{}); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("a file: %v", err)
 	}
 	if kept, _ := os.ReadFile(file); string(kept) != "precious" {
 		t.Error("the file is gone")
 	}
-	if _, err := Listen(t.Context(), URL{Scheme: "unix", Address: "/" + strings.Repeat("x", 120)}, SocketOptions{}); err == nil || !strings.Contains(err.Error(), "107") {
+	if _, err := Listen(t.Context(), endpoint.URL{Scheme: "unix", Address: "/" + strings.Repeat("x", 120)}, SocketOptions{}); err == nil || !strings.Contains(err.Error(), "107") {
 		t.Errorf("a long path: %v", err)
 	}
 
 	tcp := listenOn(t, "http://127.0.0.1:0")
-	if _, err := Listen(t.Context(), URL{Scheme: "http", Address: tcp.Addr().String()}, SocketOptions{}); !errors.Is(err, ErrInUse) {
+	if _, err := Listen(t.Context(), endpoint.URL{Scheme: "http", Address: tcp.Addr().String()}, SocketOptions{}); !errors.Is(err, ErrInUse) {
 		t.Errorf("a used port: %v", err)
 	}
 }
 
 // TestReusePort: two may have one port if both say so.
 func TestReusePort(t *testing.T) {
-	first, err := Listen(t.Context(), URL{Scheme: "http", Address: "127.0.0.1:0"}, SocketOptions{ReusePort: true})
+	first, err := Listen(t.Context(), endpoint.URL{Scheme: "http", Address: "127.0.0.1:0"}, SocketOptions{ReusePort: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = first.Close() }()
-	at := URL{Scheme: "http", Address: first.Addr().String()}
+	at := endpoint.URL{Scheme: "http", Address: first.Addr().String()}
 	if _, err := Listen(t.Context(), at, SocketOptions{}); !errors.Is(err, ErrInUse) {
 		t.Errorf("who does not say so: %v", err)
 	}

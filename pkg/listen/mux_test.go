@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -74,7 +75,7 @@ func startFront(t *testing.T, timeout time.Duration, certs *Certs, listeners ...
 
 func listenOn(t *testing.T, url string) net.Listener {
 	t.Helper()
-	u, err := ParseURL(url)
+	u, err := endpoint.ParseURL(url)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/startup"
 )
 
@@ -45,6 +46,6 @@ func LoadCertsPatiently(ctx context.Context, files TLSFiles, log *logrus.Entry) 
 }
 
 // Patiently is Listen, and waits for an address or a directory that may come yet.
-func Patiently(ctx context.Context, u URL, opt SocketOptions, log *logrus.Entry) (net.Listener, error) {
+func Patiently(ctx context.Context, u endpoint.URL, opt SocketOptions, log *logrus.Entry) (net.Listener, error) {
 	return retryWhileMissing(ctx, log, func() (net.Listener, error) { return Listen(ctx, u, opt) })
 }

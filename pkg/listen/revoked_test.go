@@ -13,6 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
@@ -104,7 +105,7 @@ func TestAllowedCommonNames(t *testing.T) {
 // until it has expired.
 func TestSelfSigned(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "fixtures", "client")
-	urls := []URL{{Scheme: "https", Address: "127.0.0.9:2379"}, {Scheme: "https", Address: "[::]:2379"}, {Scheme: "https", Address: "db.example:1"}, {Scheme: "unixs", Address: "/run/k.sock"}}
+	urls := []endpoint.URL{{Scheme: "https", Address: "127.0.0.9:2379"}, {Scheme: "https", Address: "[::]:2379"}, {Scheme: "https", Address: "db.example:1"}, {Scheme: "unixs", Address: "/run/k.sock"}}
 	cert, key, err := SelfSigned(dir, urls, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/pkg/durable"
 )
@@ -22,7 +23,7 @@ import (
 // SelfSigned returns the files of a self-signed certificate in dir. It makes them, for
 // urls and this machine, if there are none or the certificate has expired. They have
 // the names that etcd gives them, since clients look for them.
-func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error) {
+func SelfSigned(dir string, urls []endpoint.URL, years uint) (cert, key string, err error) {
 	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	if pair, err := tls.LoadX509KeyPair(cert, key); err == nil && time.Now().Before(pair.Leaf.NotAfter) {
 		return cert, key, nil
@@ -66,7 +67,7 @@ func SelfSigned(dir string, urls []URL, years uint) (cert, key string, err error
 
 // subjectAltNames returns the names and addresses by which local and remote clients reach
 // urls.
-func subjectAltNames(urls []URL) (hosts []string, addresses []net.IP) {
+func subjectAltNames(urls []endpoint.URL) (hosts []string, addresses []net.IP) {
 	hosts, addresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	if own, err := os.Hostname(); err == nil {
 		hosts = append(hosts, own)

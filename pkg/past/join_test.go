@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -66,8 +67,8 @@ type backup struct {
 	restored            int64 // what --bump-revision has added to both
 }
 
-func (b backup) State() snapshot.State {
-	return snapshot.State{Revision: b.revision + b.restored, Compacted: b.compacted + b.restored}
+func (b backup) State() mvcc.State {
+	return mvcc.State{Revision: b.revision + b.restored, Compacted: b.compacted + b.restored}
 }
 
 func (b backup) Close() error { return nil }

@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -308,7 +309,7 @@ func TestOldDatabase(t *testing.T) {
 			_, err := raftlog.Open(t.Context(), opt)
 			return err
 		},
-		"ForceNewCluster": func() error { return raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{ID: 1}) },
+		"ForceNewCluster": func() error { return raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{ID: 1}) },
 	} {
 		if err := open(); !errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), "begins after position") {
 			t.Errorf("%s with an old database: %v, want ErrCorrupt", name, err)
@@ -318,7 +319,7 @@ func TestOldDatabase(t *testing.T) {
 	wal := damagedWAL(t, old)
 	must(t, os.WriteFile(database, old, 0o600), os.WriteFile(database+"-wal", wal, 0o600))
 	_, err = raftlog.Open(t.Context(), opt)
-	for _, err := range []error{err, raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{ID: 1})} {
+	for _, err := range []error{err, raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{ID: 1})} {
 		if left, _ := os.ReadFile(database + "-wal"); !errors.Is(err, eventlog.ErrCorrupt) || !bytes.Equal(left, wal) {
 			t.Errorf("with a damaged WAL: %v; %d of its %d bytes are left", err, len(left), len(wal))
 		}
@@ -396,7 +397,7 @@ func TestForceNewCluster(t *testing.T) {
 		}
 	}
 	opt := raftlog.Options{Dir: filepath.Join(dir, "node2"), Cluster: 7, ID: 2, Transport: net}
-	if err := raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{}); err != nil {
+	if err := raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{}); err != nil {
 		t.Fatalf("ForceNewCluster: %v", err)
 	}
 	n := startNode(t, net, dir, 2, nil)
@@ -408,7 +409,7 @@ func TestForceNewCluster(t *testing.T) {
 		t.Errorf("the members are %+v", m)
 	}
 	// A node that was removed knows itself no more.
-	if err := n.AddMember(t.Context(), raftlog.Member{ID: 9, PeerURLs: []string{"http://node9"}, Learner: true}); err != nil {
+	if err := n.AddMember(t.Context(), clusterspec.Member{ID: 9, PeerURLs: []string{"http://node9"}, Learner: true}); err != nil {
 		t.Fatalf("AddMember: %v", err)
 	}
 	joined := startNode(t, net, dir, 9, nil)
@@ -424,7 +425,7 @@ func TestForceNewCluster(t *testing.T) {
 		t.Fatalf("Close: %v", err)
 	}
 	opt = raftlog.Options{Dir: filepath.Join(dir, "node9"), Cluster: 7, ID: 9, Transport: net}
-	if err := raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{Name: "n9", PeerURLs: []string{"http://other9"}}); err != nil {
+	if err := raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{Name: "n9", PeerURLs: []string{"http://other9"}}); err != nil {
 		t.Fatalf("ForceNewCluster of a node that was removed: %v", err)
 	}
 	alone := leaderOf(t, startNode(t, net, dir, 9, nil))
@@ -436,7 +437,7 @@ func TestForceNewCluster(t *testing.T) {
 	if name, url := m.Members[0].Name, m.Members[0].PeerURLs[0]; (name != "n9" || url != "http://other9") && (name != "" || url != "http://node9") {
 		t.Errorf("the member is %+v", m.Members[0])
 	}
-	if err := raftlog.ForceNewCluster(t.Context(), raftlog.Options{Dir: t.TempDir(), Cluster: 7, ID: 2, Transport: net}, raftlog.Member{}); err == nil {
+	if err := raftlog.ForceNewCluster(t.Context(), raftlog.Options{Dir: t.TempDir(), Cluster: 7, ID: 2, Transport: net}, clusterspec.Member{}); err == nil {
 		t.Error("ForceNewCluster of no node")
 	}
 }
@@ -466,7 +467,7 @@ func TestForceNewClusterKeepsTail(t *testing.T) {
 		}
 	}
 	opt := raftlog.Options{Dir: filepath.Join(dir, fmt.Sprint("node", id)), Cluster: 7, ID: id, Transport: net}
-	if err := raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{}); err != nil {
+	if err := raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{}); err != nil {
 		t.Fatalf("ForceNewCluster: %v", err)
 	}
 	net.isolate(id, false)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -66,7 +67,7 @@ func TestConflict(t *testing.T) {
 				}
 			}
 
-			must(nodes[1].Close(), nodes[2].Close(), raftlog.ForceNewCluster(t.Context(), opt, raftlog.Member{}))
+			must(nodes[1].Close(), nodes[2].Close(), raftlog.ForceNewCluster(t.Context(), opt, clusterspec.Member{}))
 			got, err := startNode(t, net, dir, 1, nil).Tail(t.Context(), shared.Position, 1)
 			if err != nil || len(got) != 1 || string(got[0].Records[0].Key) != "acked" {
 				t.Errorf("the forced node has %v, %v", got, err)

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -42,7 +43,7 @@ func (d *disk) content(t *testing.T) string {
 func TestDamagedWAL(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
-	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
+	members := Members{Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
 	d, err := openDisk(dir, id, members)
 	if err != nil {
 		t.Fatal(err)

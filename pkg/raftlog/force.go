@@ -14,6 +14,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/format/bump"
@@ -46,7 +47,7 @@ func (in *Inspection) readForced(dir string) {
 // node does not sync that knowledge, so its disk may not say of an acknowledged write
 // that it was committed. A write that was not acknowledged may stay, too, since its
 // outcome is unknown.
-func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
+func ForceNewCluster(ctx context.Context, opt Options, self clusterspec.Member) error {
 	if err := opt.complete(); err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self Member) error {
 		self = known
 	}
 	self.ID, self.Learner, self.Standby = id.Node, false, false
-	alone := Members{Members: []Member{self}, Removed: slices.DeleteFunc(slices.Clone(members.Removed), func(other uint64) bool { return other == id.Node })}
+	alone := Members{Members: []clusterspec.Member{self}, Removed: slices.DeleteFunc(slices.Clone(members.Removed), func(other uint64) bool { return other == id.Node })}
 	var left []string // behind
 	for _, m := range members.Members {
 		if m.ID != id.Node {

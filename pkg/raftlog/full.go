@@ -31,16 +31,6 @@ import (
 //
 // Once there is space it takes what it lacks, as after a partition.
 
-// DiskState says how much room a node's disk has.
-type DiskState = raftpeer.DiskState
-
-// The states of a disk.
-const (
-	DiskHasRoom = raftpeer.DiskHasRoom
-	DiskFull    = raftpeer.DiskFull  // there is room for deletes and compaction
-	DiskStuck   = raftpeer.DiskStuck // a write has found no space: the node takes no entries
-)
-
 // fullPause is the time between attempts to write to a full disk. Each attempt writes
 // the whole WAL anew, so attempts get rarer while no space comes free, down to one in
 // fullPauses.
@@ -57,14 +47,14 @@ func isFull(err error) bool {
 }
 
 // Disk returns the state of this node's disk.
-func (l *Log) Disk() DiskState {
+func (l *Log) Disk() raftpeer.DiskState {
 	switch {
 	case l.stuck():
-		return DiskStuck
+		return raftpeer.DiskStuck
 	case l.node.disk.space.Full():
-		return DiskFull
+		return raftpeer.DiskFull
 	}
-	return DiskHasRoom
+	return raftpeer.DiskHasRoom
 }
 
 func (l *Log) stuck() bool { return l.node.disk.starved.Load() || l.behind.Starved() }

@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
 // TestFullWAL: after a write that found no space, and left a part of a record, the
@@ -17,7 +19,7 @@ import (
 func TestFullWAL(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
-	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
+	members := Members{Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
 	d, err := openDisk(dir, id, members)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +67,7 @@ func TestFullWAL(t *testing.T) {
 func TestMarkThatFoundNoSpace(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
-	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
+	members := Members{Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
 	d, err := openDisk(dir, id, members)
 	if err != nil {
 		t.Fatal(err)

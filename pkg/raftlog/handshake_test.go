@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/listen"
@@ -174,7 +175,7 @@ func serveTLS(t *testing.T, files listen.TLSFiles) *tlsServer {
 // reach lets a node try to reach s until the test ends.
 func (s *tlsServer) reach(t *testing.T, creds credentials.TransportCredentials, logger *logrus.Logger) {
 	t.Helper()
-	peers := raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 1, Credentials: creds, Logger: logrus.NewEntry(logger)})
+	peers := raftlog.NewPeers(raftpeer.Options{Cluster: 7, ID: 1, Credentials: creds, Logger: logrus.NewEntry(logger)})
 	t.Cleanup(func() { _ = peers.Close() })
 	if err := peers.Set(2, s.Addr().String()); err != nil {
 		t.Fatal(err)

@@ -70,13 +70,6 @@ func (id Identity) write(dir string) error {
 	return durable.Write(filepath.Join(dir, layout.Identity), append(data, '\n'))
 }
 
-// NewMembers gives the members of a new cluster, whose names and peer URLs are
-// set, their ids, and returns the cluster's. They follow from the peer URLs
-// and token, as etcd's do, so that every node comes to the same result.
-func NewMembers(token string, members []Member) (cluster uint64, sorted []Member) {
-	return clusterspec.NewMembers(token, members)
-}
-
 // NewMemberID returns the id of a member that joins cluster now, at a time in
 // nanoseconds: one that was removed and joins anew gets another.
 func NewMemberID(cluster uint64, peerURLs []string, now int64) uint64 {

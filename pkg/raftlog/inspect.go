@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -29,8 +30,8 @@ type Inspection struct {
 	// Revision is the newest in the entries after the mark, which the database may not have yet; 0 if they have none.
 	Revision int64
 
-	LastMembers int      // as of the last entry
-	LastPeers   []Member // those members
+	LastMembers int                  // as of the last entry
+	LastPeers   []clusterspec.Member // those members
 
 	// The database has everything up to Durable, and nothing after Reached,
 	// which is where the log leads to; nil is not known.

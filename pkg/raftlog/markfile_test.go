@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -16,7 +17,7 @@ func TestMarkFile(t *testing.T) {
 	dir := t.TempDir()
 	want := markFile{
 		Members: Members{
-			Members: []Member{{ID: 1, Name: "a", PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}, Learner: true}},
+			Members: []clusterspec.Member{{ID: 1, Name: "a", PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}, Learner: true}},
 			Removed: []uint64{3},
 		},
 		Position: new(eventlog.Position(4)),

@@ -52,27 +52,24 @@ func (removed) Is(target error) bool { return target == eventlog.ErrFailed }
 // maxLearners is etcd's default of --max-learners.
 const maxLearners = 1
 
-// Member is a node of a cluster.
-type Member = clusterspec.Member
-
 // Members are the nodes of a cluster, in order of their ids, and those it has
 // removed. They are read-only.
 type Members struct {
-	Members []Member `json:"members"`
-	Removed []uint64 `json:"removed,omitempty"`
+	Members []clusterspec.Member `json:"members"`
+	Removed []uint64             `json:"removed,omitempty"`
 
 	// Witness is a further voter that is no node; nil if there is none.
 	Witness *witness.Member `json:"witness,omitempty"`
 }
 
 // Member returns the one with id.
-func (ms Members) Member(id uint64) (Member, bool) {
+func (ms Members) Member(id uint64) (clusterspec.Member, bool) {
 	for _, m := range ms.Members {
 		if m.ID == id {
 			return m, true
 		}
 	}
-	return Member{}, false
+	return clusterspec.Member{}, false
 }
 
 // ids returns those of the members that vote, or of the learners.
@@ -88,8 +85,8 @@ func (ms Members) ids(learners bool) []uint64 {
 
 // change is a change of the members as it stands in the Raft log.
 type change struct {
-	Request uint64 `json:"request"` // drawn by its author
-	Member  Member `json:"member"`
+	Request uint64             `json:"request"` // drawn by its author
+	Member  clusterspec.Member `json:"member"`
 
 	Witness *witness.Member `json:"witness,omitempty"` // instead of Member
 }
@@ -103,10 +100,10 @@ func (c change) id() uint64 {
 
 // with returns the members after a change of kind, or why it cannot be made.
 // Every node decides alike.
-func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
+func (ms Members) with(kind raftpb.ConfChangeType, m clusterspec.Member) (Members, error) {
 	old, exists := ms.Member(m.ID)
 	out := Members{Members: slices.Clone(ms.Members), Removed: slices.Clone(ms.Removed), Witness: ms.Witness}
-	at := slices.IndexFunc(out.Members, func(other Member) bool { return other.ID == m.ID })
+	at := slices.IndexFunc(out.Members, func(other clusterspec.Member) bool { return other.ID == m.ID })
 	if slices.Contains(ms.Removed, m.ID) {
 		return ms, ErrMemberRemoved
 	}
@@ -135,7 +132,7 @@ func (ms Members) with(kind raftpb.ConfChangeType, m Member) (Members, error) {
 	case kind == raftpb.ConfChangeAddNode || kind == raftpb.ConfChangeAddLearnerNode:
 		m.Learner = kind == raftpb.ConfChangeAddLearnerNode
 		out.Members = append(out.Members, m)
-		slices.SortFunc(out.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+		slices.SortFunc(out.Members, func(a, b clusterspec.Member) int { return cmp.Compare(a.ID, b.ID) })
 	case !exists:
 		return ms, ErrMemberNotFound
 	case kind == raftpb.ConfChangeRemoveNode && !old.Learner && len(ms.ids(false)) == 1:
@@ -172,14 +169,14 @@ func (l *Log) LastMembers() (Members, error) {
 
 // AddMember makes m a member, one that votes unless it is a Learner. Its node
 // may be started once this returns.
-func (l *Log) AddMember(ctx context.Context, m Member) error {
+func (l *Log) AddMember(ctx context.Context, m clusterspec.Member) error {
 	kind := raftpb.ConfChangeAddNode
 	if m.Learner {
 		kind = raftpb.ConfChangeAddLearnerNode
 	} else if err := l.makeWayFor(ctx, m); err != nil {
 		return err
 	}
-	return l.changeMembers(ctx, kind, m.ID, func(Member) Member { return m })
+	return l.changeMembers(ctx, kind, m.ID, func(clusterspec.Member) clusterspec.Member { return m })
 }
 
 // PromoteMember lets learner id vote, once it has nearly everything.
@@ -194,7 +191,7 @@ func (l *Log) PromoteMember(ctx context.Context, id uint64) error {
 	if err := l.makeWayFor(ctx, m); err != nil {
 		return err
 	}
-	return l.changeMembers(ctx, raftpb.ConfChangeAddNode, id, func(m Member) Member { return m })
+	return l.changeMembers(ctx, raftpb.ConfChangeAddNode, id, func(m clusterspec.Member) clusterspec.Member { return m })
 }
 
 // RemoveMember removes node id for good; its node stops with ErrRemoved when it hears
@@ -205,20 +202,20 @@ func (l *Log) RemoveMember(ctx context.Context, id uint64) error {
 	if err := l.releaseVote(ctx, id); err != nil {
 		return err
 	}
-	return l.changeMembers(ctx, raftpb.ConfChangeRemoveNode, id, func(m Member) Member { return m })
+	return l.changeMembers(ctx, raftpb.ConfChangeRemoveNode, id, func(m clusterspec.Member) clusterspec.Member { return m })
 }
 
 // UpdateMember changes the peer URLs of member id.
 func (l *Log) UpdateMember(ctx context.Context, id uint64, peerURLs []string) error {
-	return l.changeMembers(ctx, raftpb.ConfChangeUpdateNode, id, func(m Member) Member {
+	return l.changeMembers(ctx, raftpb.ConfChangeUpdateNode, id, func(m clusterspec.Member) clusterspec.Member {
 		m.PeerURLs = peerURLs
 		return m
 	})
 }
 
 // publish changes what a member says of itself, and nothing else.
-func (l *Log) publish(ctx context.Context, self Member) error {
-	return l.changeMembers(ctx, raftpb.ConfChangeUpdateNode, self.ID, func(m Member) Member {
+func (l *Log) publish(ctx context.Context, self clusterspec.Member) error {
+	return l.changeMembers(ctx, raftpb.ConfChangeUpdateNode, self.ID, func(m clusterspec.Member) clusterspec.Member {
 		m.Name, m.ClientURLs = self.Name, self.ClientURLs
 		return m
 	})
@@ -290,7 +287,7 @@ func (c *openChange) settle(err error) {
 
 // changeMembers applies edit to member id, on the leader, and returns when this node
 // has applied the change. After an error of ctx the change may still be made.
-func (l *Log) changeMembers(ctx context.Context, kind raftpb.ConfChangeType, id uint64, edit func(Member) Member) error {
+func (l *Log) changeMembers(ctx context.Context, kind raftpb.ConfChangeType, id uint64, edit func(clusterspec.Member) clusterspec.Member) error {
 	return l.makeChange(ctx, kind, func() change {
 		m, _ := l.Members().Member(id)
 		m.ID = id

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -20,8 +20,8 @@ func TestDatabaseOfAnotherStore(t *testing.T) {
 	own, other := oneNode(t.TempDir(), ""), oneNode(t.TempDir(), "")
 	head := appendOne(t, own, eventlog.Head{})
 	appendOne(t, other, eventlog.Head{})
-	path := filepath.Join(own.Dir, sqlite.FileName)
-	must(t, os.Rename(path, path+".own"), os.Rename(filepath.Join(other.Dir, sqlite.FileName), path))
+	path := filepath.Join(own.Dir, layout.Database)
+	must(t, os.Rename(path, path+".own"), os.Rename(filepath.Join(other.Dir, layout.Database), path))
 
 	n, err := raftlog.Open(t.Context(), own)
 	if err == nil {

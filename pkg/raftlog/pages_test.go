@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -26,7 +27,7 @@ func TestOtherPages(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	database := filepath.Join(dir, "node1", sqlite.FileName)
+	database := filepath.Join(dir, "node1", layout.Database)
 	for _, size := range []string{"8192", "65536"} {
 		change(t, database, "PRAGMA journal_mode=DELETE", "PRAGMA page_size="+size, "VACUUM", "PRAGMA journal_mode=WAL")
 		_, err := raftlog.Open(t.Context(), raftlog.Options{Dir: filepath.Dir(database), Cluster: 7, ID: 1, Members: membersOf(1), Transport: newNetwork()})
@@ -45,7 +46,7 @@ func TestOtherPages(t *testing.T) {
 		data, err := os.ReadFile(database)
 		must(t, err)
 		must(t, os.Mkdir(alone, 0o700))
-		must(t, os.WriteFile(filepath.Join(alone, sqlite.FileName), data, 0o600))
+		must(t, os.WriteFile(filepath.Join(alone, layout.Database), data, 0o600))
 		_, err = repair.Run(t.Context(), repair.Options{Dir: alone, Bump: 1_000_000_000})
 		must(t, err)
 		repaired, err := sqlite.Open(t.Context(), sqlite.Options{Dir: alone})

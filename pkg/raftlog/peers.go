@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -25,14 +26,8 @@ type Peers struct {
 
 type transport = raftpeer.Peers
 
-// PeersOptions are the options of NewPeers.
-type PeersOptions = raftpeer.Options
-
-// Traffic counts what this node and a peer have sent each other.
-type Traffic = raftpeer.Traffic
-
 // NewPeers returns a Transport that knows no other nodes yet.
-func NewPeers(opt PeersOptions) *Peers {
+func NewPeers(opt raftpeer.Options) *Peers {
 	return &Peers{transport: raftpeer.New(opt, func(to uint64) (string, raftpeer.Incarnations) {
 		if opt.Dir == "" {
 			return "", raftpeer.Incarnations{}
@@ -41,9 +36,6 @@ func NewPeers(opt PeersOptions) *Peers {
 		return readOrigin(dir), incarnations(dir, opt.ID, to)
 	})}
 }
-
-// ServerOptions configures the gRPC server that other nodes connect to.
-func ServerOptions() []grpc.ServerOption { return raftpeer.ServerOptions() }
 
 // Serve makes s pass what other nodes send to log, whose Transport is ps.
 func (ps *Peers) Serve(s grpc.ServiceRegistrar, log *Log) {
@@ -63,7 +55,7 @@ func (ps *Peers) Use(log *Log) {
 
 // AskCluster returns the cluster ID and the members of the node at address, in the form of
 // Peers.Set. If certain is set, a quorum confirms the list. Otherwise it may be stale.
-func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []Member, err error) {
+func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []clusterspec.Member, err error) {
 	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, certain, &members)
 	if err != nil {
 		return 0, nil, err
@@ -73,7 +65,7 @@ func AskCluster(ctx context.Context, address string, creds credentials.Transport
 
 // AskHistory is AskCluster without a quorum. It also reports whether the node at address is
 // known to have another history than the node in data directory dir.
-func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []Member, other bool, err error) {
+func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []clusterspec.Member, other bool, err error) {
 	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, false, &members)
 	return info.Cluster, members, HasOtherHistory(dir, info.Origin), err
 }
@@ -85,7 +77,7 @@ func HasOtherHistory(dir, origin string) bool {
 }
 
 // Publish announces the name and the client URLs of m, this node, to the cluster.
-func (ps *Peers) Publish(ctx context.Context, m Member) error {
+func (ps *Peers) Publish(ctx context.Context, m clusterspec.Member) error {
 	log := ps.log.Load()
 	s := log.Status()
 	if s.Leads {
@@ -154,7 +146,7 @@ func (n localNode) Members(ctx context.Context, linearizable bool) (any, error) 
 }
 
 func (n localNode) Publish(ctx context.Context, member []byte) error {
-	var m Member
+	var m clusterspec.Member
 	if err := json.Unmarshal(member, &m); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -40,8 +41,8 @@ func startRemote(t *testing.T, dir string, cluster, id uint64) *remote {
 func startPatient(t *testing.T, dir string, cluster, id uint64, election time.Duration) *remote {
 	t.Helper()
 	logger, hook := test.NewNullLogger()
-	r := &remote{hook: hook, server: grpc.NewServer(append(raftlog.ServerOptions(), grpc.WaitForHandlers(true))...), trips: make(chan uint64, 100)}
-	r.peers = raftlog.NewPeers(raftlog.PeersOptions{
+	r := &remote{hook: hook, server: grpc.NewServer(append(raftpeer.ServerOptions(), grpc.WaitForHandlers(true))...), trips: make(chan uint64, 100)}
+	r.peers = raftlog.NewPeers(raftpeer.Options{
 		Cluster: cluster, ID: id, Logger: logrus.NewEntry(logger),
 		OnRoundTrip: func(id uint64, took time.Duration) {
 			if took > 0 {
@@ -218,7 +219,7 @@ func TestAddresses(t *testing.T) {
 		defer s.Stop()
 	}
 	logger, _ := test.NewNullLogger()
-	peers := raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})
+	peers := raftlog.NewPeers(raftpeer.Options{Cluster: 7, ID: 1, Logger: logrus.NewEntry(logger)})
 	defer peers.Close()
 	if err := peers.Set(2, "127.0.0.1:1", "unix:"+filepath.Join(dir, "0"), "unix:"+filepath.Join(dir, "1")); err != nil {
 		t.Fatal(err)
@@ -242,7 +243,7 @@ func TestAddresses(t *testing.T) {
 func TestConnectionIsLogged(t *testing.T) {
 	t.Parallel()
 	logger, hook := test.NewNullLogger()
-	peers := raftlog.NewPeers(raftlog.PeersOptions{Cluster: 7, ID: 9, Logger: logrus.NewEntry(logger)})
+	peers := raftlog.NewPeers(raftpeer.Options{Cluster: 7, ID: 9, Logger: logrus.NewEntry(logger)})
 	defer peers.Close()
 	dir := t.TempDir()
 	if err := peers.Set(2, "unix:"+filepath.Join(dir, "2")); err != nil {

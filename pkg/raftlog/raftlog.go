@@ -40,13 +40,6 @@ var errNoAnswer = errors.New("raft: no leader has answered: this node is cut off
 
 var errBehind = errors.New("raft: this node lacks recent writes")
 
-// The defaults of Options, which are etcd's.
-const (
-	DefaultHeartbeatInterval = clusterspec.DefaultHeartbeatInterval
-	DefaultElectionTimeout   = clusterspec.DefaultElectionTimeout
-	DefaultSnapshotCount     = clusterspec.DefaultSnapshotCount
-)
-
 // Transport carries messages between nodes.
 type Transport interface {
 	// Send sends each message to the node that it names (To). It does not block; a
@@ -71,7 +64,7 @@ type Options struct {
 	// Members are those of a new cluster, the same on each of them, in order of their
 	// ids; none if this node joins an existing cluster. They count for nothing once
 	// there is a Raft log.
-	Members []Member
+	Members []clusterspec.Member
 
 	// OnMembers hears of the members at Open, and of every change of them,
 	// before any node may count on it. It does not block.
@@ -209,10 +202,10 @@ func (opt *Options) complete() error {
 		opt.Logger = logrus.NewEntry(logrus.StandardLogger())
 	}
 	if opt.HeartbeatInterval == 0 {
-		opt.HeartbeatInterval = DefaultHeartbeatInterval
+		opt.HeartbeatInterval = clusterspec.DefaultHeartbeatInterval
 	}
 	if opt.ElectionTimeout == 0 {
-		opt.ElectionTimeout = DefaultElectionTimeout
+		opt.ElectionTimeout = clusterspec.DefaultElectionTimeout
 	}
 	if opt.OnMembers == nil {
 		opt.OnMembers = func(Members) {}
@@ -224,14 +217,14 @@ func (opt *Options) complete() error {
 		opt.OpenWitness = witness.Open
 	}
 	if opt.SnapshotCount == 0 {
-		opt.SnapshotCount = DefaultSnapshotCount
+		opt.SnapshotCount = clusterspec.DefaultSnapshotCount
 	}
 	switch {
 	case opt.Cluster == 0 || opt.ID == 0 || raft.IsLocalMsgTarget(opt.ID):
 		return fmt.Errorf("raft: %x cannot be the id of a node of cluster %x", opt.ID, opt.Cluster)
-	case !slices.IsSortedFunc(opt.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) }):
+	case !slices.IsSortedFunc(opt.Members, func(a, b clusterspec.Member) int { return cmp.Compare(a.ID, b.ID) }):
 		return errors.New("raft: the members are not in order of their ids")
-	case len(opt.Members) > 0 && !slices.ContainsFunc(opt.Members, func(m Member) bool { return m.ID == opt.ID }):
+	case len(opt.Members) > 0 && !slices.ContainsFunc(opt.Members, func(m clusterspec.Member) bool { return m.ID == opt.ID }):
 		return fmt.Errorf("raft: node %x is not a member of its cluster", opt.ID)
 	case opt.HeartbeatInterval < 0 || opt.ElectionTimeout < 5*opt.HeartbeatInterval:
 		return fmt.Errorf("raft: the election timeout %v must be at least five times the heartbeat interval %v", opt.ElectionTimeout, opt.HeartbeatInterval)

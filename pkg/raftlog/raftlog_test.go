@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -167,10 +168,10 @@ func (n *network) isolate(id uint64, cut bool) {
 }
 
 // membersOf are the members of a new cluster of size nodes.
-func membersOf(size int) []raftlog.Member {
-	var members []raftlog.Member
+func membersOf(size int) []clusterspec.Member {
+	var members []clusterspec.Member
 	for i := range size {
-		members = append(members, raftlog.Member{ID: uint64(i + 1), Name: fmt.Sprint("n", i+1), PeerURLs: []string{fmt.Sprint("http://node", i+1)}})
+		members = append(members, clusterspec.Member{ID: uint64(i + 1), Name: fmt.Sprint("n", i+1), PeerURLs: []string{fmt.Sprint("http://node", i+1)}})
 	}
 	return members
 }
@@ -182,7 +183,7 @@ func openNode(t testing.TB, net *network, dir string, id uint64, size int) *raft
 }
 
 // openMember opens node id of a cluster of members, if it is new.
-func openMember(t testing.TB, net *network, dir string, id uint64, members []raftlog.Member) *raftlog.Log {
+func openMember(t testing.TB, net *network, dir string, id uint64, members []clusterspec.Member) *raftlog.Log {
 	t.Helper()
 	opt := raftlog.Options{
 		Dir: filepath.Join(dir, fmt.Sprint("node", id)), Cluster: 7, ID: id, Transport: net,

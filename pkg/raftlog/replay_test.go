@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestOverwrittenEntriesStayGone(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
-	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
+	members := Members{Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://a"}}, {ID: 2, PeerURLs: []string{"http://b"}}}}
 	d, err := openDisk(filepath.Join(dir, layout.Raft), id, members)
 	if err != nil {
 		t.Fatal(err)

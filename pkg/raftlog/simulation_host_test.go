@@ -17,8 +17,9 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -27,9 +28,9 @@ import (
 type host struct {
 	w        *world
 	id       uint64
-	founders []Member // Options.Members
-	removed  bool     // it has stopped with ErrRemoved, and is never started again
-	access   access   // to the witness
+	founders []clusterspec.Member // Options.Members
+	removed  bool                 // it has stopped with ErrRemoved, and is never started again
+	access   access               // to the witness
 	ailment  ailment
 	*process // the newest one
 
@@ -73,8 +74,8 @@ func (w *world) newHost() *host {
 	return h
 }
 
-func (h *host) member() Member {
-	return Member{ID: h.id, Name: fmt.Sprint("n", h.id), PeerURLs: []string{fmt.Sprint("http://node", h.id)}}
+func (h *host) member() clusterspec.Member {
+	return clusterspec.Member{ID: h.id, Name: fmt.Sprint("n", h.id), PeerURLs: []string{fmt.Sprint("http://node", h.id)}}
 }
 
 func (h *host) dir() string { return filepath.Join(h.w.dir, fmt.Sprint(h.id)) }
@@ -388,7 +389,7 @@ func (h *host) crash(powerCut bool) {
 	}
 	files, err := durable.Match(h.log.node.disk.walDir(), "*.wal")
 	h.must(err)
-	database := filepath.Join(h.dir(), sqlite.FileName)
+	database := filepath.Join(h.dir(), layout.Database)
 	if files = files[len(files)-1:]; powerCut {
 		files = append(files, database)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -128,7 +129,7 @@ func (w *world) starve(h *host, period time.Duration) {
 func (w *world) foundHealthy(size int) {
 	const ms = time.Millisecond
 	w.plan = plan{
-		size: size, election: DefaultElectionTimeout, markEvery: 1000, latency: pick(w, ms, 10*ms), syncTime: pick(w, ms, 10*ms),
+		size: size, election: clusterspec.DefaultElectionTimeout, markEvery: 1000, latency: pick(w, ms, 10*ms), syncTime: pick(w, ms, 10*ms),
 		writes: forever, changes: forever, transfers: forever,
 	}
 	w.healed, w.ordered = true, true

@@ -471,7 +471,7 @@ func wantsSnapshot(raftDir string, id Identity, meta snapshotMeta) (*raftpb.Hard
 
 // moveDatabase puts the database of from into dir, unless that is done.
 func moveDatabase(from, dir string) error {
-	database := filepath.Join(from, sqlite.FileName)
+	database := filepath.Join(from, layout.Database)
 	if _, err := os.Stat(database); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -479,14 +479,14 @@ func moveDatabase(from, dir string) error {
 		return err
 	}
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
-		if err := os.Remove(filepath.Join(dir, sqlite.FileName+suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(dir, layout.Database+suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	if err := durable.Sync(dir); err != nil { // else the old -wal might come back beside the new database
 		return err
 	}
-	if err := os.Rename(database, filepath.Join(dir, sqlite.FileName)); err != nil {
+	if err := os.Rename(database, filepath.Join(dir, layout.Database)); err != nil {
 		return err
 	}
 	return errors.Join(durable.Sync(dir), durable.Sync(from))

@@ -13,9 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -77,7 +78,7 @@ func sameBatches(t *testing.T, a, b *raftlog.Log) {
 }
 
 // replaced waits until a node has received a snapshot, and opens it again.
-func replaced(t *testing.T, net *network, dir string, n *raftlog.Log, members []raftlog.Member) *raftlog.Log {
+func replaced(t *testing.T, net *network, dir string, n *raftlog.Log, members []clusterspec.Member) *raftlog.Log {
 	t.Helper()
 	select {
 	case <-n.Failed():
@@ -94,7 +95,7 @@ func replaced(t *testing.T, net *network, dir string, n *raftlog.Log, members []
 }
 
 // startNode opens and loads a node.
-func startNode(t *testing.T, net *network, dir string, id uint64, members []raftlog.Member) *raftlog.Log {
+func startNode(t *testing.T, net *network, dir string, id uint64, members []clusterspec.Member) *raftlog.Log {
 	t.Helper()
 	n := openMember(t, net, dir, id, members)
 	t.Cleanup(func() { _ = n.Close() }) // closed by the test already, or in a test that failed
@@ -229,7 +230,7 @@ func TestSnapshotRefused(t *testing.T) {
 	if err := nodes[0].Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dir, "node1", sqlite.FileName)
+	path := filepath.Join(dir, "node1", layout.Database)
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -267,7 +268,7 @@ func TestMembers(t *testing.T) {
 	}
 	all := []*raftlog.Log{first}
 	for id := uint64(2); id <= 3; id++ {
-		m := raftlog.Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}, Learner: true}
+		m := clusterspec.Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}, Learner: true}
 		if err := first.AddMember(ctx, m); err != nil {
 			t.Fatalf("AddMember %d: %v", id, err)
 		}
@@ -296,11 +297,11 @@ func TestMembers(t *testing.T) {
 		err  error
 		want error
 	}{
-		{"add a member again", first.AddMember(ctx, raftlog.Member{ID: 2, PeerURLs: []string{"http://other"}}), raftlog.ErrMemberExists},
-		{"add one with another's URL", first.AddMember(ctx, raftlog.Member{ID: 4, PeerURLs: []string{"http://node2"}}), raftlog.ErrPeerURLExists},
+		{"add a member again", first.AddMember(ctx, clusterspec.Member{ID: 2, PeerURLs: []string{"http://other"}}), raftlog.ErrMemberExists},
+		{"add one with another's URL", first.AddMember(ctx, clusterspec.Member{ID: 4, PeerURLs: []string{"http://node2"}}), raftlog.ErrPeerURLExists},
 		{"promote a voter", first.PromoteMember(ctx, 2), raftlog.ErrNotLearner},
 		{"remove a stranger", first.RemoveMember(ctx, 9), raftlog.ErrMemberNotFound},
-		{"add through a follower", all[1].AddMember(ctx, raftlog.Member{ID: 4, PeerURLs: []string{"http://node4"}}), raftlog.ErrNotLeader},
+		{"add through a follower", all[1].AddMember(ctx, clusterspec.Member{ID: 4, PeerURLs: []string{"http://node4"}}), raftlog.ErrNotLeader},
 	} {
 		if !errors.Is(c.err, c.want) {
 			t.Errorf("%s: %v, want %v", c.what, c.err, c.want)
@@ -309,7 +310,7 @@ func TestMembers(t *testing.T) {
 	if err := first.RemoveMember(ctx, 3); err != nil {
 		t.Fatalf("RemoveMember: %v", err)
 	}
-	if err := first.AddMember(ctx, raftlog.Member{ID: 3, PeerURLs: []string{"http://node3"}}); !errors.Is(err, raftlog.ErrMemberRemoved) {
+	if err := first.AddMember(ctx, clusterspec.Member{ID: 3, PeerURLs: []string{"http://node3"}}); !errors.Is(err, raftlog.ErrMemberRemoved) {
 		t.Errorf("add a member that was removed: %v", err)
 	}
 	for _, n := range all[:2] {
@@ -350,7 +351,7 @@ func TestChangeAtOnce(t *testing.T) {
 				}
 			}
 		}
-		m := raftlog.Member{ID: uint64(10 + round), PeerURLs: []string{fmt.Sprint("http://node", 10+round)}}
+		m := clusterspec.Member{ID: uint64(10 + round), PeerURLs: []string{fmt.Sprint("http://node", 10+round)}}
 		if err := leader.AddMember(t.Context(), m); err != nil {
 			t.Fatalf("AddMember %d: %v", round, err)
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
 // A standby is a learner that serves clients. It has lost its vote, or has joined without one.
@@ -19,7 +21,7 @@ const (
 )
 
 func (ms Members) hasStandby() bool {
-	return slices.ContainsFunc(ms.Members, func(m Member) bool { return m.Standby })
+	return slices.ContainsFunc(ms.Members, func(m clusterspec.Member) bool { return m.Standby })
 }
 
 // forgetStandbys marks the entry that is being applied, which ends the last standby, so that such a version can open
@@ -50,7 +52,7 @@ func (l *Log) DemoteMember(ctx context.Context, id uint64) error {
 	if err := l.releaseVote(ctx, id); err != nil {
 		return err
 	}
-	return l.changeMembers(ctx, raftpb.ConfChangeAddLearnerNode, id, func(m Member) Member {
+	return l.changeMembers(ctx, raftpb.ConfChangeAddLearnerNode, id, func(m clusterspec.Member) clusterspec.Member {
 		m.Standby = true
 		return m
 	})
@@ -70,5 +72,5 @@ func (l *Log) releaseVote(ctx context.Context, id uint64) error {
 
 // joining returns the number of learners that are about to get a vote.
 func (ms Members) joining() int {
-	return len(ms.ids(true)) - len(slices.DeleteFunc(slices.Clone(ms.Members), func(m Member) bool { return !m.Standby }))
+	return len(ms.ids(true)) - len(slices.DeleteFunc(slices.Clone(ms.Members), func(m clusterspec.Member) bool { return !m.Standby }))
 }

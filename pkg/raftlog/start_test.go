@@ -8,6 +8,7 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -20,7 +21,7 @@ func TestAloneAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	n := leaderOf(t, nodesOf(t, newNetwork(), dir, 1)...)
 	head := appendTo(t, n, eventlog.Head{}, "before")
-	if err := n.AddMember(t.Context(), raftlog.Member{ID: 2, PeerURLs: []string{"http://node2"}, Learner: true}); err != nil {
+	if err := n.AddMember(t.Context(), clusterspec.Member{ID: 2, PeerURLs: []string{"http://node2"}, Learner: true}); err != nil {
 		t.Fatalf("AddMember: %v", err)
 	}
 	for range 5 { // so that the log says that the change is committed

@@ -20,7 +20,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -225,16 +226,16 @@ func (s *sim) all() (ids []uint64) {
 }
 
 func (s *sim) openNew(size int) {
-	var members []Member
+	var members []clusterspec.Member
 	for id := uint64(1); id <= uint64(size); id++ {
-		members = append(members, Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}})
+		members = append(members, clusterspec.Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}})
 	}
 	for _, m := range members {
 		s.open(m.ID, members)
 	}
 }
 
-func (s *sim) open(id uint64, members []Member) {
+func (s *sim) open(id uint64, members []clusterspec.Member) {
 	s.t.Helper()
 	logger := logrus.New()
 	logger.SetOutput(io.Discard)
@@ -273,7 +274,7 @@ func (s *sim) nodeDir(id uint64) string { return filepath.Join(s.dir, fmt.Sprint
 func (s *sim) checkpoint(n *simNode) {
 	s.t.Helper()
 	s.must(n.log.Checkpoint(context.Background()))
-	image, err := os.ReadFile(filepath.Join(s.nodeDir(n.id), sqlite.FileName))
+	image, err := os.ReadFile(filepath.Join(s.nodeDir(n.id), layout.Database))
 	s.must(err)
 	n.image = image
 }
@@ -283,7 +284,7 @@ func (s *sim) checkpoint(n *simNode) {
 func (s *sim) crash(n *simNode) {
 	s.must(n.log.Close())
 	n.log = nil
-	database := filepath.Join(s.nodeDir(n.id), sqlite.FileName)
+	database := filepath.Join(s.nodeDir(n.id), layout.Database)
 	for _, suffix := range []string{"-wal", "-shm"} {
 		if err := os.Remove(database + suffix); !errors.Is(err, os.ErrNotExist) {
 			s.must(err)
@@ -424,7 +425,7 @@ func (s *sim) apply(n *simNode, e *raftpb.Entry) bool {
 	if after := s.position(n); after > before {
 		effect = fmt.Sprintf("position %d", after)
 	}
-	if ms := n.log.Members(); !slices.EqualFunc(ms.Members, n.names.Members, func(a, b Member) bool { return a.ID == b.ID && a.Learner == b.Learner }) {
+	if ms := n.log.Members(); !slices.EqualFunc(ms.Members, n.names.Members, func(a, b clusterspec.Member) bool { return a.ID == b.ID && a.Learner == b.Learner }) {
 		n.names = ms
 		effect = "members " + ms.describe()
 	}
@@ -516,7 +517,7 @@ func (s *sim) change(n *simNode, d *datadriven.TestData) {
 	arg.Scan(s.t, 0, &id)
 	m, known := n.log.Members().Member(id)
 	if !known {
-		m = Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}}
+		m = clusterspec.Member{ID: id, Name: fmt.Sprint("n", id), PeerURLs: []string{fmt.Sprint("http://node", id)}}
 	}
 	kind := map[string]raftpb.ConfChangeType{
 		"add": raftpb.ConfChangeAddNode, "add-learner": raftpb.ConfChangeAddLearnerNode,

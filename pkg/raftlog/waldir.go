@@ -15,7 +15,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -190,7 +189,7 @@ func makeWALDir(dir, at string) error {
 	if wal.Exist(at) {
 		return fmt.Errorf("%s has the Raft log of a node, but the data directory %s has no node: name that node's data directory, or, for a new node, another directory for the log", at, data)
 	}
-	if _, err := os.Stat(filepath.Join(data, sqlite.FileName)); errors.Is(err, fs.ErrNotExist) && wal.Exist(parent) {
+	if _, err := os.Stat(filepath.Join(data, layout.Database)); errors.Is(err, fs.ErrNotExist) && wal.Exist(parent) {
 		return runbook.EtcdWAL.Errorf("%s has the write-ahead log of an etcd whose data is not in %s", parent, data)
 	}
 	if err := os.Remove(at); err != nil && !errors.Is(err, fs.ErrNotExist) { // it must be empty: etcd's WAL takes its place

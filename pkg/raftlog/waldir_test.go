@@ -12,8 +12,8 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -335,9 +335,9 @@ func cutOff(t *testing.T, data string, id raftlog.Identity, steps int) {
 	must(t, err)
 	if steps <= 2 {
 		for _, suffix := range []string{"-wal", "-shm"} {
-			_ = os.Remove(filepath.Join(data, sqlite.FileName+suffix)) // there may be none
+			_ = os.Remove(filepath.Join(data, layout.Database+suffix)) // there may be none
 		}
-		must(t, os.Rename(filepath.Join(received, sqlite.FileName), filepath.Join(data, sqlite.FileName)))
+		must(t, os.Rename(filepath.Join(received, layout.Database), filepath.Join(data, layout.Database)))
 		if steps == 2 {
 			must(t, os.Mkdir(at+".next", 0o700), os.WriteFile(at+".next/0000000000000000-0000000000000000.wal", []byte("a part"), 0o600))
 		}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -99,7 +100,7 @@ func TestCheckEnd(t *testing.T) {
 func TestStartAfterLostRecords(t *testing.T) {
 	t.Parallel()
 	dir, id := t.TempDir(), Identity{Cluster: 7, Node: 1}
-	members := Members{Members: []Member{{ID: 1, PeerURLs: []string{"http://a"}}}}
+	members := Members{Members: []clusterspec.Member{{ID: 1, PeerURLs: []string{"http://a"}}}}
 	d, err := openDisk(dir, id, members)
 	if err != nil {
 		t.Fatal(err)

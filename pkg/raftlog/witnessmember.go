@@ -130,7 +130,7 @@ func (l *Log) WitnessState(ctx context.Context, check bool) witness.State {
 }
 
 // makeWayFor removes the witness if m is about to become the third voting node.
-func (l *Log) makeWayFor(ctx context.Context, m Member) error {
+func (l *Log) makeWayFor(ctx context.Context, m clusterspec.Member) error {
 	members := l.Members()
 	if _, err := members.after(raftpb.ConfChangeAddNode, change{Member: m}); !errors.Is(err, errCrowded) {
 		return nil // the change itself reports any other refusal

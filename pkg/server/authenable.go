@@ -27,9 +27,6 @@ import (
 // Unlike etcd, keelson refuses to turn authentication on if that would lock out a kube-apiserver, or leave the
 // caller no way to turn it off again. The server that gets the request decides, since only it sees the caller's certificate.
 
-// APIServer is a kube-apiserver that has recently used a server.
-type APIServer = health.APIServer
-
 // apiServers remembers who has sent kube-apiserver's requests while authentication is off.
 type apiServers struct {
 	// unsureUntil is when every kube-apiserver from before the start has had time to reconnect. It is zero if there was none.
@@ -59,15 +56,15 @@ func (a *apiServers) note(who health.Identity, latest sighting) {
 	a.seen[who] = latest
 }
 
-func (a *apiServers) list(now time.Time) (all []APIServer) {
+func (a *apiServers) list(now time.Time) (all []health.APIServer) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for who, s := range a.seen {
 		if now.Sub(s.at) < lockoutRetry {
-			all = append(all, APIServer{Identity: who, Key: s.key})
+			all = append(all, health.APIServer{Identity: who, Key: s.key})
 		}
 	}
-	slices.SortFunc(all, func(a, b APIServer) int { return strings.Compare(a.CommonName, b.CommonName) })
+	slices.SortFunc(all, func(a, b health.APIServer) int { return strings.Compare(a.CommonName, b.CommonName) })
 	return all
 }
 
@@ -100,7 +97,7 @@ func (s *Server) identityOf(ctx context.Context) (who health.Identity) {
 
 // APIServers returns the kube-apiservers that have recently used this server, while authentication is off.
 // A server that has just started may have missed some.
-func (s *Server) APIServers() (seen []APIServer, justStarted bool) {
+func (s *Server) APIServers() (seen []health.APIServer, justStarted bool) {
 	if s.authEnabled() {
 		return nil, false
 	}
@@ -126,7 +123,7 @@ func (s *Server) holdsKubernetes(ctx context.Context) (found bool, err error) {
 }
 
 // allAPIServers returns those of all servers. If some may be missing, doubt says why, and what to do.
-func (s *Server) allAPIServers(ctx context.Context) (all []APIServer, doubt string) {
+func (s *Server) allAPIServers(ctx context.Context) (all []health.APIServer, doubt string) {
 	all, justStarted := s.APIServers()
 	if justStarted {
 		doubt = health.JustStarted("this server")
@@ -210,7 +207,7 @@ func (a *authenticator) admitsRoot(users *auth.State) bool {
 	})
 }
 
-func apiServerObstacle(users *auth.State, clients []APIServer) string {
+func apiServerObstacle(users *auth.State, clients []health.APIServer) string {
 	for _, c := range clients {
 		keys := []auth.Access{{Key: []byte(c.Key)}, {Key: []byte(c.Key), Write: true}}
 		if why := obstacle(users, c.Identity, auth.Request{Keys: keys}); why != "" {

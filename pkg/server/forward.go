@@ -25,7 +25,7 @@ type Cluster interface {
 
 	// Leader returns the current leader, and a channel that is closed when that may have
 	// changed.
-	Leader() (Leader, <-chan struct{})
+	Leader() (forward.Leader, <-chan struct{})
 
 	// Progress returns the index of the newest entry of the Raft log that this node knows
 	// to be committed, and of the newest one that it has applied.
@@ -40,9 +40,6 @@ type Cluster interface {
 	Reach(ctx context.Context, revision int64) error
 }
 
-// Leader is the leader of a cluster as a node knows it.
-type Leader = forward.Leader
-
 // routeToLeader wraps handler so that requests which need the leader are forwarded to it.
 // Requests wait while there is no leader or an election is in progress. A request that is
 // refused for that reason was not executed.
@@ -55,7 +52,7 @@ func (s *Server) routeToLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryH
 		if m.local.has(req) {
 			return here(ctx, req)
 		}
-		return s.node.AtLeader(ctx, func(leader Leader) (resp any, err error) {
+		return s.node.AtLeader(ctx, func(leader forward.Leader) (resp any, err error) {
 			if leader.Here {
 				resp, err = here(ctx, req)
 			} else {
@@ -72,7 +69,7 @@ func (s *Server) routeToLeader(m *method, handler grpc.UnaryHandler) grpc.UnaryH
 }
 
 // forward lets another node, the leader, answer req.
-func (s *Server) forward(ctx context.Context, leader Leader, m *method, req any) (any, error) {
+func (s *Server) forward(ctx context.Context, leader forward.Leader, m *method, req any) (any, error) {
 	resp := m.leader()
 	r := forward.Request{
 		Method: m.name, Message: req.(proto.Message), Response: resp, Patient: m.noTimeout.has(req), Fence: m.changes == otherData,

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
+	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/lease"
 	"github.com/keelson-io/keelson/pkg/store"
 )
@@ -92,13 +93,13 @@ func (m *pairMember) Term() uint64 {
 	return m.term
 }
 
-func (m *pairMember) Leader() (Leader, <-chan struct{}) {
+func (m *pairMember) Leader() (forward.Leader, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.leader < 0 {
-		return Leader{}, m.changed
+		return forward.Leader{}, m.changed
 	}
-	l := Leader{ID: uint64(m.leader) + 1, Here: m.leader == m.at}
+	l := forward.Leader{ID: uint64(m.leader) + 1, Here: m.leader == m.at}
 	if !l.Here {
 		l.Conn = m.pair[m.leader].conn
 	}

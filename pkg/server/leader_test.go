@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/pkg/forward"
 )
 
 // leading is a Config.Leader whose leader a test can take away.
@@ -169,8 +170,8 @@ type newcomer struct {
 }
 
 func (n *newcomer) Learner() (learner, sure bool) { return n.learner.Load(), n.sure.Load() }
-func (n *newcomer) Leader() (Leader, <-chan struct{}) {
-	return Leader{ID: testMemberID, Here: true}, nil
+func (n *newcomer) Leader() (forward.Leader, <-chan struct{}) {
+	return forward.Leader{ID: testMemberID, Here: true}, nil
 }
 func (n *newcomer) Progress() (committed, applied uint64) { return 0, 0 }
 

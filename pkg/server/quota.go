@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/store"
 )
 
@@ -17,7 +18,7 @@ const quotaKey = "keelson-quota"
 
 // raiseNoSpace raises the alarm NOSPACE if this node has used up its quota and the
 // leader has not: the leader's quota may be another one.
-func (s *Server) raiseNoSpace(ctx context.Context, leader Leader) {
+func (s *Server) raiseNoSpace(ctx context.Context, leader forward.Leader) {
 	isNoSpace := func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE }
 	if here := s.data.Newest().Store; !here.OverQuota() || slices.ContainsFunc(here.Alarms(), isNoSpace) {
 		return

@@ -54,11 +54,12 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/health"
+	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/pkg/forward"
 	"github.com/keelson-io/keelson/pkg/historypb"
 	"github.com/keelson-io/keelson/pkg/lease"
@@ -199,7 +200,7 @@ type Config struct {
 
 	// OtherAPIServers returns Server.APIServers of the other servers of the data. If some may be missing,
 	// doubt says why, and what to do. It may be nil.
-	OtherAPIServers func(context.Context) (seen []APIServer, doubt string)
+	OtherAPIServers func(context.Context) (seen []health.APIServer, doubt string)
 
 	// WhyNotReady returns the cause for the health checks after SetReady(false), or nil for a start or stop. It may be nil.
 	WhyNotReady func() error
@@ -254,7 +255,7 @@ type Server struct {
 	fixedTimeout      bool // Config.RequestTimeout was set, so it also applies to writes with a deadline
 	data              Data
 	log               *logrus.Entry
-	health            *health.Server
+	health            *grpchealth.Server
 	rpcs              *rpcMetrics
 	checks            *checkMetrics
 	snapshots         *snapshots
@@ -295,7 +296,7 @@ func New(cfg Config) (*Server, error) {
 		fixedTimeout:  fixedTimeout,
 		data:          cfg.Data,
 		log:           cfg.Logger,
-		health:        health.NewServer(),
+		health:        grpchealth.NewServer(),
 		rpcs:          newRPCMetrics(cfg.ExtensiveMetrics),
 		checks:        newCheckMetrics(),
 		snapshots:     newSnapshots(),
@@ -382,7 +383,7 @@ func (s *Server) Close() { s.node.Close() }
 // healthServer is gRPC's own health service, but its streams end when stopping is
 // closed.
 type healthServer struct {
-	*health.Server
+	*grpchealth.Server
 	stopping <-chan struct{}
 }
 

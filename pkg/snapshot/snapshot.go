@@ -21,19 +21,10 @@ const MaxTTL = 9_000_000_000
 // format, is incomplete or damaged. Such data must not be used.
 var ErrInvalid = errors.New("snapshot: invalid")
 
-// State has everything at a snapshot's revision except the versions of keys.
-type State = mvcc.State
-
-// Lease is a lease that exists at the snapshot's revision.
-type Lease = mvcc.Lease
-
-// Alarm is an alarm that is raised.
-type Alarm = mvcc.Alarm
-
 // Source has data at one revision. It is used by one goroutine.
 type Source interface {
 	// State always returns the same.
-	State() State
+	State() mvcc.State
 
 	// Records calls fn with every version of every key in order of revision, including
 	// tombstones. These are records of KindPut, with their values, and KindDelete,
@@ -51,7 +42,7 @@ func WithoutAuth(src Source) Source { return withoutAuth{src} }
 
 type withoutAuth struct{ Source }
 
-func (w withoutAuth) State() State {
+func (w withoutAuth) State() mvcc.State {
 	state := w.Source.State()
 	state.Auth = auth.State{}
 	return state
@@ -62,7 +53,7 @@ func InUse(src Source) Source { return inUse{src} }
 
 type inUse struct{ Source }
 
-func (u inUse) State() State {
+func (u inUse) State() mvcc.State {
 	state := u.Source.State()
 	state.InUse = true
 	return state
@@ -73,7 +64,7 @@ func (u inUse) State() State {
 type Sink interface {
 	// Begin is the first call. It returns an error if the place must not be written to.
 	// After an error nothing has changed.
-	Begin(ctx context.Context, state State) error
+	Begin(ctx context.Context, state mvcc.State) error
 
 	// Add adds the next record of the source. It does not keep r.
 	Add(ctx context.Context, r *eventlog.Record) error

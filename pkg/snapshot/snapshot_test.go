@@ -6,19 +6,20 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // memory is a source and a sink.
 type memory struct {
-	state    State
+	state    mvcc.State
 	records  []eventlog.Record
 	finished bool
 	aborted  bool
 }
 
-func (m *memory) State() State { return m.state }
-func (m *memory) Close() error { return nil }
+func (m *memory) State() mvcc.State { return m.state }
+func (m *memory) Close() error      { return nil }
 
 func (m *memory) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	for i := range m.records {
@@ -29,9 +30,9 @@ func (m *memory) Records(_ context.Context, fn func(*eventlog.Record) error) err
 	return nil
 }
 
-func (m *memory) Begin(_ context.Context, s State) error { m.state = s; return nil }
-func (m *memory) Finish(context.Context) error           { m.finished = true; return nil }
-func (m *memory) Abort() error                           { m.aborted = true; return nil }
+func (m *memory) Begin(_ context.Context, s mvcc.State) error { m.state = s; return nil }
+func (m *memory) Finish(context.Context) error                { m.finished = true; return nil }
+func (m *memory) Abort() error                                { m.aborted = true; return nil }
 
 func (m *memory) Add(_ context.Context, r *eventlog.Record) error {
 	m.records = append(m.records, *r)
@@ -45,7 +46,7 @@ func put(main, sub, create int64, key string) eventlog.Record {
 }
 
 func TestCopy(t *testing.T) {
-	src := &memory{state: State{Revision: 4, Leases: []Lease{{ID: 1, TTL: 5}}}}
+	src := &memory{state: mvcc.State{Revision: 4, Leases: []mvcc.Lease{{ID: 1, TTL: 5}}}}
 	src.records = []eventlog.Record{put(2, 0, 2, "a"), put(2, 1, 2, "b"), {Kind: eventlog.KindDelete, Revision: eventlog.Revision{Main: 4}, Key: []byte("a")}}
 	var dst memory
 	var last Progress
@@ -72,12 +73,12 @@ func TestCopyRefuses(t *testing.T) {
 		"no create": {put(2, 0, 0, "a")},
 		"kind":      {{Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: 2}}},
 	} {
-		src, dst := &memory{state: State{Revision: 4}, records: records}, &memory{}
+		src, dst := &memory{state: mvcc.State{Revision: 4}, records: records}, &memory{}
 		if _, err := Copy(t.Context(), dst, src, nil); !errors.Is(err, ErrInvalid) || dst.finished || !dst.aborted {
 			t.Errorf("%s: %v, finished %v, aborted %v", name, err, dst.finished, dst.aborted)
 		}
 	}
-	src, dst := &failing{memory{state: State{Revision: 4}}, broken}, &memory{}
+	src, dst := &failing{memory{state: mvcc.State{Revision: 4}}, broken}, &memory{}
 	if _, err := Copy(t.Context(), dst, src, nil); !errors.Is(err, broken) || !dst.aborted {
 		t.Errorf("a source that fails: %v, aborted %v", err, dst.aborted)
 	}

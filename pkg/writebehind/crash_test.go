@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -150,7 +151,7 @@ func TestPowerCut(t *testing.T) {
 				// A commit after the copy would free pages of the journal that the copy still needs.
 				resume := h.log.Pause()
 				before := h.crashed()
-				old, err := os.ReadFile(filepath.Join(before, sqlite.JournalName))
+				old, err := os.ReadFile(filepath.Join(before, layout.Journal))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -159,7 +160,7 @@ func TestPowerCut(t *testing.T) {
 					t.Fatal(err)
 				}
 				journaled += h.log.Pending()
-				written, err := os.ReadFile(filepath.Join(h.dir, sqlite.JournalName))
+				written, err := os.ReadFile(filepath.Join(h.dir, layout.Journal))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -172,7 +173,7 @@ func TestPowerCut(t *testing.T) {
 						copy(torn[at:at+sector], written[at:])
 					}
 				}
-				if err := os.WriteFile(filepath.Join(before, sqlite.JournalName), torn, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(before, layout.Journal), torn, 0o600); err != nil {
 					t.Fatal(err)
 				}
 				h.check(before, "after a power cut", b)
@@ -199,7 +200,7 @@ func TestDamagedJournal(t *testing.T) {
 	for range 20 {
 		h.append(1, 100)
 	}
-	file, err := os.ReadFile(filepath.Join(h.dir, sqlite.JournalName))
+	file, err := os.ReadFile(filepath.Join(h.dir, layout.Journal))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +217,7 @@ func TestDamagedJournal(t *testing.T) {
 		dir := h.crashed()
 		damaged := bytes.Clone(file)
 		damaged[c.offset] ^= 0x40
-		if err := os.WriteFile(filepath.Join(dir, sqlite.JournalName), damaged, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, layout.Journal), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		_, err := read(t, dir)

@@ -12,6 +12,7 @@ import (
 
 	_ "modernc.org/sqlite" // the driver of the SQL shell
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -51,7 +52,7 @@ func TestReadBesideShell(t *testing.T) {
 	h.append(2, 10)
 	h.flush()
 	h.append(1, 10)
-	shell, err := sql.Open("sqlite", filepath.Join(h.dir, sqlite.FileName))
+	shell, err := sql.Open("sqlite", filepath.Join(h.dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}

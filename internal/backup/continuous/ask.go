@@ -15,7 +15,7 @@ import (
 
 // AskWriter reports whether a running server ships to the backup, and returns its claim. It asks as a server does before a
 // takeover, so an idle writer answers too. An error means that it cannot tell.
-func AskWriter(ctx context.Context, bucket Bucket) (_ Claim, running bool, _ error) {
+func AskWriter(ctx context.Context, bucket objstore.Bucket) (_ Claim, running bool, _ error) {
 	before := &Backup{bucket: bucket}
 	if err := before.list(ctx); err != nil || before.writer == 0 {
 		return Claim{}, false, err
@@ -49,7 +49,7 @@ func AskWriter(ctx context.Context, bucket Bucket) (_ Claim, running bool, _ err
 }
 
 // addQuestion stores a claim that only asks, unless its number is taken.
-func addQuestion(ctx context.Context, bucket Bucket, number int64) error {
+func addQuestion(ctx context.Context, bucket objstore.Bucket, number int64) error {
 	h := header{ID: rand.Text(), Name: fmt.Sprintf(writerName, number), Time: time.Now().Unix(), Asks: true}
 	store := bucket.Create
 	if dir, local := bucket.(objstore.Directory); local {

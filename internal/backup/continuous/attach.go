@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // errConflict: the bucket belongs to another server's data, or needs encryption.
@@ -267,7 +268,7 @@ func (s *Shipper) fork(ctx context.Context, b *Backup, number int64, reason stri
 var errSuperseded = errors.New("another server has claimed the backup")
 
 // checkClaim returns errDamaged if the bucket is no longer the one that this writer has claimed.
-func checkClaim(ctx context.Context, bucket Bucket, writer int64, id string) error {
+func checkClaim(ctx context.Context, bucket objstore.Bucket, writer int64, id string) error {
 	name := fmt.Sprintf(writerName, writer)
 	claim, err := (&Backup{bucket: bucket}).named(ctx, name)
 	if err == nil && claim.ID != id {
@@ -277,7 +278,7 @@ func checkClaim(ctx context.Context, bucket Bucket, writer int64, id string) err
 }
 
 // checkFence returns errSuperseded if a later writer exists.
-func checkFence(ctx context.Context, b Bucket, writer int64) error {
+func checkFence(ctx context.Context, b objstore.Bucket, writer int64) error {
 	switch _, err := b.Get(ctx, fmt.Sprintf(writerName, writer+1)); {
 	case err == nil:
 		return errSuperseded

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -21,7 +22,7 @@ func incompressible(size int) string {
 
 // lagging is a bucket whose listing is out of date.
 type lagging struct {
-	Bucket
+	objstore.Bucket
 	sizes map[string]int64
 }
 
@@ -83,7 +84,7 @@ func TestLagOfBacklogBeyondTap(t *testing.T) {
 
 // overtaken is a bucket during whose uploads more is written.
 type overtaken struct {
-	Bucket
+	objstore.Bucket
 	write func()
 }
 

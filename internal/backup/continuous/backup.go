@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -21,7 +22,7 @@ var ErrNoBackup = errors.New("there is no continuous backup")
 
 // Backup reads a continuous backup. It changes nothing, and is for one goroutine.
 type Backup struct {
-	bucket Bucket
+	bucket objstore.Bucket
 	keys   agekey.Keys
 	listing
 
@@ -29,7 +30,7 @@ type Backup struct {
 }
 
 // Open lists a backup. The error is ErrNoBackup if the bucket has none.
-func Open(ctx context.Context, bucket Bucket, keys agekey.Keys) (*Backup, error) {
+func Open(ctx context.Context, bucket objstore.Bucket, keys agekey.Keys) (*Backup, error) {
 	b := &Backup{bucket: bucket, keys: keys}
 	if err := b.list(ctx); err != nil {
 		return nil, err

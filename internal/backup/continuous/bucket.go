@@ -11,11 +11,8 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
-// Bucket holds the objects of a backup.
-type Bucket = objstore.Bucket
-
 // create is Create that recognizes its own object: a retried request fails its own condition.
-func create(ctx context.Context, b Bucket, name string, data []byte) error {
+func create(ctx context.Context, b objstore.Bucket, name string, data []byte) error {
 	err := b.Create(ctx, name, data)
 	if errors.Is(err, fs.ErrExist) {
 		if stored, getErr := b.Get(ctx, name); getErr != nil || bytes.Equal(stored, data) {
@@ -26,7 +23,7 @@ func create(ctx context.Context, b Bucket, name string, data []byte) error {
 }
 
 // createVerified also reads the object back. It is for objects that replace others.
-func createVerified(ctx context.Context, b Bucket, name string, data []byte) error {
+func createVerified(ctx context.Context, b objstore.Bucket, name string, data []byte) error {
 	if err := create(ctx, b, name, data); err != nil {
 		return err
 	}
@@ -37,7 +34,7 @@ func createVerified(ctx context.Context, b Bucket, name string, data []byte) err
 	return err
 }
 
-func probe(ctx context.Context, b Bucket) error {
+func probe(ctx context.Context, b objstore.Bucket) error {
 	err := objstore.CheckConditional(ctx, b)
 	if errors.Is(err, objstore.ErrUnconditional) {
 		return advice.Hint(err, hintUnconditional)

@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logtest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -67,7 +68,7 @@ func TestCompactionDoesNotHideATakeover(t *testing.T) {
 
 // slowMerge is a Bucket in which a merge never finishes.
 type slowMerge struct {
-	Bucket
+	objstore.Bucket
 	begun func()
 }
 

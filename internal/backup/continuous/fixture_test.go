@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
@@ -29,7 +30,7 @@ var errInjected = errors.New("injected failure")
 
 // faulty is a Bucket whose writes can fail. Only the test's goroutine writes.
 type faulty struct {
-	Bucket
+	objstore.Bucket
 	writes  int
 	failAt  int  // the number of the write that fails; 0: none
 	persist bool // that write has its effect, and its answer is lost
@@ -117,7 +118,7 @@ type server struct {
 	states map[int64]string // by revision
 }
 
-func newServer(t *testing.T, bucket Bucket, name string) *server {
+func newServer(t *testing.T, bucket objstore.Bucket, name string) *server {
 	s := &server{T: t, clock: new(atomic.Int64), states: make(map[int64]string)}
 	s.clock.Store(1_800_000_000)
 	now := func() time.Time { return time.Unix(s.clock.Load(), 999_999_999) }
@@ -199,7 +200,7 @@ func dump(t *testing.T, src snapshot.Source) string {
 	return text
 }
 
-func read(t *testing.T, bucket Bucket, keys agekey.Keys, q Query) (*Source, error) {
+func read(t *testing.T, bucket objstore.Bucket, keys agekey.Keys, q Query) (*Source, error) {
 	b, err := Open(t.Context(), bucket, keys)
 	if err != nil {
 		return nil, err

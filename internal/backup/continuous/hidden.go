@@ -40,7 +40,7 @@ func (b *Backup) checkHidden(ctx context.Context, names ...string) error {
 // ConfirmEmpty is for a location that seems to have no backup. Some storage denies access to every
 // missing object, but so does storage that cannot read the location at all. After such a denial, an
 // object that is written there must be readable.
-func ConfirmEmpty(ctx context.Context, bucket Bucket) error {
+func ConfirmEmpty(ctx context.Context, bucket objstore.Bucket) error {
 	if _, err := bucket.Get(ctx, usedName); !errors.Is(err, fs.ErrPermission) {
 		return nil // Open has judged the other answers
 	}

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // hiding is a Bucket that omits objects from listings, and fails to read them unless err is nil.
 type hiding struct {
-	Bucket
+	objstore.Bucket
 	part string // of their names, which end with $
 	err  error
 }

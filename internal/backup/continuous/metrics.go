@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // Metrics are the metrics of a server's continuous backup. They outlive a Shipper.
@@ -109,7 +110,7 @@ func truth(v bool) float64 {
 
 // counted counts the calls to a bucket.
 type counted struct {
-	Bucket
+	objstore.Bucket
 	m       *Metrics
 	stalled func() // runs if a call is overdue
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
@@ -48,9 +49,9 @@ func startMinIO(t *testing.T) string {
 func TestMinIO(t *testing.T) {
 	tier.Scheduled(t, "minio")
 	endpoint, prefixes := startMinIO(t), 0
-	open := func(bucket, sse string) Bucket {
+	open := func(bucket, sse string) objstore.Bucket {
 		prefixes++
-		b, err := objstore.Open(fmt.Sprintf("s3://%s/%d", bucket, prefixes), objstore.S3Options{Endpoint: endpoint, SSE: sse})
+		b, err := objstore.Open(fmt.Sprintf("s3://%s/%d", bucket, prefixes), s3config.Options{Endpoint: endpoint, SSE: sse})
 		testaid.Must(t, err)
 		return b
 	}
@@ -92,5 +93,5 @@ func TestMinIO(t *testing.T) {
 			t.Error("the key's ID is not sent")
 		}
 	})
-	t.Run("failures", func(t *testing.T) { failAtEveryStep(t, func() Bucket { return open("backups", "") }) })
+	t.Run("failures", func(t *testing.T) { failAtEveryStep(t, func() objstore.Bucket { return open("backups", "") }) })
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // DataNames returns the names of the data that has shipped to the backup, the newest first.
@@ -155,7 +156,7 @@ func (b *Backup) LastClaim(ctx context.Context) (Claim, error) {
 
 // Glance returns the claim of a listed backup, and the times of its oldest full copy and its last upload.
 // These are zero without a full copy. It fetches only the claim.
-func Glance(ctx context.Context, bucket Bucket, modified map[string]time.Time) (_ Claim, oldest, newest time.Time, _ error) {
+func Glance(ctx context.Context, bucket objstore.Bucket, modified map[string]time.Time) (_ Claim, oldest, newest time.Time, _ error) {
 	sizes := make(map[string]int64, len(modified))
 	for name := range modified {
 		sizes[name] = 1

@@ -4,13 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // ErrEncrypted: the server has no public keys, but one of its locations has an encrypted backup.
 var ErrEncrypted = errors.New("the backup is encrypted")
 
 // IsEncrypted reports whether the newest timeline in a bucket is encrypted.
-func IsEncrypted(ctx context.Context, bucket Bucket) (bool, error) {
+func IsEncrypted(ctx context.Context, bucket objstore.Bucket) (bool, error) {
 	b := &Backup{bucket: bucket}
 	newest, err := b.listNewest(ctx)
 	if err != nil {
@@ -39,7 +41,7 @@ func (b *Backup) encrypted(ctx context.Context, newest Timeline) (bool, error) {
 
 // guarded is a Bucket that asks before each upload whether it may be unencrypted.
 type guarded struct {
-	Bucket
+	objstore.Bucket
 	s *Shipper
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // ceiling returns the highest revision that the backup knows of, and a jump that exceeds the
@@ -79,7 +80,7 @@ type ClusterRestore struct {
 	Revision int64
 	Repeated bool // the other nodes may have been restored already, at a lower revision
 
-	bucket Bucket
+	bucket objstore.Bucket
 	note   restoreNote
 }
 
@@ -115,7 +116,7 @@ func (r *ClusterRestore) write(ctx context.Context, note restoreNote) error {
 }
 
 // mark creates an object of which only the name matters, unless it exists.
-func mark(ctx context.Context, b Bucket, name string) error {
+func mark(ctx context.Context, b objstore.Bucket, name string) error {
 	if err := b.Create(ctx, name, frame{header: header{Name: name}}.encode()); !errors.Is(err, fs.ErrExist) {
 		return err
 	}

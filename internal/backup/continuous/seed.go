@@ -12,10 +12,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
@@ -210,7 +210,7 @@ func (s *Source) loadParent(ctx context.Context, b *Backup, p *replay) (id strin
 	if s.parent.id != from.ID || s.parent.position != from.Position || state.Revision != from.Revision {
 		return "", lost
 	}
-	state.Alarms = slices.DeleteFunc(slices.Clone(state.Alarms), func(a snapshot.Alarm) bool {
+	state.Alarms = slices.DeleteFunc(slices.Clone(state.Alarms), func(a mvcc.Alarm) bool {
 		return a.Alarm == int32(pb.AlarmType_NOSPACE) // as the restore did
 	})
 	return start.ID, new(decoder).each(name, segment.Seal(encodeState(state)), p.apply)

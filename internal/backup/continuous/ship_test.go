@@ -115,10 +115,10 @@ func TestNoiseWaits(t *testing.T) {
 // answer lost, once and as a crash. Whatever was shipped stays restorable, and shipping recovers.
 func TestFailureAtEveryStep(t *testing.T) {
 	tier.Gate(t)
-	failAtEveryStep(t, func() Bucket { return newMemBucket() })
+	failAtEveryStep(t, func() objstore.Bucket { return newMemBucket() })
 }
 
-func failAtEveryStep(t *testing.T, newBucket func() Bucket) {
+func failAtEveryStep(t *testing.T, newBucket func() objstore.Bucket) {
 	for _, mode := range []struct{ persist, crash bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		for at, hit := 1, true; hit; at++ {
 			t.Run(fmt.Sprintf("%+v at %d", mode, at), func(t *testing.T) {
@@ -270,7 +270,7 @@ func TestSupersededWriter(t *testing.T) {
 
 // interleaved is a Bucket that calls before just before it creates the object with this name.
 type interleaved struct {
-	Bucket
+	objstore.Bucket
 	name   string
 	before func(data []byte)
 }
@@ -343,7 +343,7 @@ func TestUnconditionalStorageIsRefused(t *testing.T) {
 
 // hanging is a bucket that never answers an upload of a part.
 type hanging struct {
-	Bucket
+	objstore.Bucket
 	began chan struct{}
 }
 

@@ -25,7 +25,7 @@ import (
 // Options configure a Shipper.
 type Options struct {
 	Host   system.Host
-	Bucket Bucket
+	Bucket objstore.Bucket
 	Keys   agekey.Keys
 
 	Interval     time.Duration // between uploads of urgent changes

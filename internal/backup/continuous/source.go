@@ -11,9 +11,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/lazy"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 var (
@@ -33,7 +33,7 @@ type Source struct {
 	base    fullCopy
 	parent  *Source // has the keys of base, if that is a parent state
 	spool   *spool  // the parts of base, then the segments of the log
-	state   snapshot.State
+	state   mvcc.State
 	changed map[string]int64 // the seq of the last change of each key in the log; nil for history
 
 	position eventlog.Position // of the last record that belongs to the state
@@ -268,7 +268,7 @@ func isVersion(r *eventlog.Record) bool {
 }
 
 // State implements snapshot.Source.
-func (s *Source) State() snapshot.State { return s.state }
+func (s *Source) State() mvcc.State { return s.state }
 
 // Records implements snapshot.Source.
 func (s *Source) Records(ctx context.Context, fn func(*eventlog.Record) error) error {

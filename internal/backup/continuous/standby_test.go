@@ -11,11 +11,12 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // stopStandby stops a server that has the same log and never leads.
-func (s *server) stopStandby(bucket Bucket) (complete bool) {
+func (s *server) stopStandby(bucket objstore.Bucket) (complete bool) {
 	opt := s.Options
 	opt.Bucket, opt.Metrics, opt.Shared = bucket, NewMetrics(nil), true
 	opt.Leads = func() (bool, error) { return false, nil }

@@ -7,13 +7,14 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/segment"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // encodeState returns the leases, alarms, users and roles of a state as records.
-func encodeState(s snapshot.State) (payload []byte) {
+func encodeState(s mvcc.State) (payload []byte) {
 	for _, l := range s.Leases {
 		payload = segment.Append(payload, &eventlog.Record{Kind: eventlog.KindLeaseGrant, Lease: l.ID, TTL: l.TTL})
 	}
@@ -28,7 +29,7 @@ func encodeState(s snapshot.State) (payload []byte) {
 
 // digest calls fn with the live keys of src, and returns a hash of them and of its state.
 func digest(ctx context.Context, src snapshot.Source, fn func(*eventlog.Record) error) (uint32, error) {
-	hash := snapshot.NewHasher()
+	hash := mvcc.NewHasher()
 	hash.Add(&eventlog.Record{Kind: eventlog.KindPut, Value: encodeState(src.State())})
 	err := src.Records(ctx, func(r *eventlog.Record) error {
 		if r.Kind != eventlog.KindPut {
@@ -42,27 +43,27 @@ func digest(ctx context.Context, src snapshot.Source, fn func(*eventlog.Record) 
 
 // replay applies records to a state. It has no clock, so no lease expires during a restore.
 type replay struct {
-	state   snapshot.State
-	leases  map[int64]snapshot.Lease
+	state   mvcc.State
+	leases  map[int64]mvcc.Lease
 	revoked map[int64]bool // in the current batch, which may be cut off before it deletes their keys
 }
 
 func newReplay(revision int64) *replay {
-	return &replay{state: snapshot.State{Revision: revision}, leases: make(map[int64]snapshot.Lease), revoked: make(map[int64]bool)}
+	return &replay{state: mvcc.State{Revision: revision}, leases: make(map[int64]mvcc.Lease), revoked: make(map[int64]bool)}
 }
 
 func (p *replay) apply(r *eventlog.Record) error {
 	p.state.Revision = max(p.state.Revision, r.Revision.Main)
-	switch alarm := (snapshot.Alarm{Member: r.Member, Alarm: r.Alarm}); {
+	switch alarm := (mvcc.Alarm{Member: r.Member, Alarm: r.Alarm}); {
 	case r.Kind == eventlog.KindLeaseGrant:
-		p.leases[r.Lease] = snapshot.Lease{ID: r.Lease, TTL: r.TTL}
+		p.leases[r.Lease] = mvcc.Lease{ID: r.Lease, TTL: r.TTL}
 		delete(p.revoked, r.Lease)
 	case r.Kind == eventlog.KindLeaseRevoke:
 		p.revoked[r.Lease] = true
 	case r.Kind == eventlog.KindAlarmRaise:
 		p.state.Alarms = append(p.state.Alarms, alarm)
 	case r.Kind == eventlog.KindAlarmDisarm:
-		p.state.Alarms = slices.DeleteFunc(p.state.Alarms, func(a snapshot.Alarm) bool { return a == alarm })
+		p.state.Alarms = slices.DeleteFunc(p.state.Alarms, func(a mvcc.Alarm) bool { return a == alarm })
 	case r.Kind.IsAuth():
 		r.Key = bytes.Clone(r.Key)
 		return p.state.Auth.Apply(r, func(int64) {})
@@ -77,7 +78,7 @@ func (p *replay) endBatch() {
 	clear(p.revoked)
 }
 
-func (p *replay) result() snapshot.State {
-	p.state.Leases = slices.SortedFunc(maps.Values(p.leases), func(a, b snapshot.Lease) int { return cmp.Compare(a.ID, b.ID) })
+func (p *replay) result() mvcc.State {
+	p.state.Leases = slices.SortedFunc(maps.Values(p.leases), func(a, b mvcc.Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return p.state
 }

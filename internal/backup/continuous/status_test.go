@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -52,7 +53,7 @@ func TestLostChangesAreNoEmptyStore(t *testing.T) {
 	}
 }
 
-func status(t *testing.T, m Bucket) []Timeline {
+func status(t *testing.T, m objstore.Bucket) []Timeline {
 	t.Helper()
 	b, err := Open(t.Context(), m, agekey.Keys{})
 	testaid.Must(t, err)

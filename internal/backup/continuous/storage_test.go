@@ -9,12 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // hooked is a Bucket that calls before with the name of each object that is read or created.
 type hooked struct {
-	Bucket
+	objstore.Bucket
 	before func(name string, size int) error
 }
 

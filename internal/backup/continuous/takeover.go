@@ -33,7 +33,7 @@ const askInterval = time.Hour
 const slack = 15 * time.Second
 
 // Patience returns how long a running writer can take to answer: see audit.
-func Patience(bucket Bucket) time.Duration {
+func Patience(bucket objstore.Bucket) time.Duration {
 	if _, local := bucket.(objstore.Directory); local {
 		return slack
 	}

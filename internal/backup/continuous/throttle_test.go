@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
 // busyBucket refuses one object with status 503.
 type busyBucket struct {
-	Bucket
+	objstore.Bucket
 	code string
 }
 

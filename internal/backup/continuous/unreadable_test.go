@@ -11,11 +11,12 @@ import (
 	"filippo.io/age"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // rotten returns a bucket that lists the named objects, but cannot read them.
-func rotten(m *memBucket, names ...string) Bucket {
+func rotten(m *memBucket, names ...string) objstore.Bucket {
 	return &hooked{m, func(name string, size int) error {
 		for _, n := range names {
 			if n == name && size == 0 {
@@ -26,7 +27,7 @@ func rotten(m *memBucket, names ...string) Bucket {
 	}}
 }
 
-func (s *server) restartOn(bucket Bucket) {
+func (s *server) restartOn(bucket objstore.Bucket) {
 	opt := s.Options
 	opt.Bucket = bucket
 	s.restart(opt)
@@ -105,7 +106,7 @@ func TestUnreadableTimelineIsNotSkipped(t *testing.T) {
 func TestOutageIsNotDamage(t *testing.T) {
 	s, m := filled(t)
 	failures := 0
-	for _, bucket := range []Bucket{rotten(m, m.names("")...), &hooked{m, func(name string, _ int) error {
+	for _, bucket := range []objstore.Bucket{rotten(m, m.names("")...), &hooked{m, func(name string, _ int) error {
 		if strings.Contains(name, "-log-") && failures < 2 {
 			failures++
 			return errInjected

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -85,7 +86,7 @@ func (f *filter) named(key string) bool {
 }
 
 // State implements snapshot.Source.
-func (f *filter) State() snapshot.State {
+func (f *filter) State() mvcc.State {
 	state := f.Source.State()
 	if len(f.added) > 0 {
 		state.Revision++

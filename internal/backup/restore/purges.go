@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
@@ -184,7 +185,7 @@ type extended struct {
 	records []eventlog.Record
 }
 
-func (e extended) State() snapshot.State {
+func (e extended) State() mvcc.State {
 	state := e.Source.State()
 	state.Revision = e.records[0].Revision.Main
 	state.Compacted = state.Revision

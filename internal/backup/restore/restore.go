@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -91,7 +92,7 @@ func (s Source) Notices(known lineage.Catalog) []notice.Notice {
 
 type blank struct{}
 
-func (blank) State() snapshot.State                                       { return snapshot.State{Revision: inventory.EmptyRevision} }
+func (blank) State() mvcc.State                                           { return mvcc.State{Revision: inventory.EmptyRevision} }
 func (blank) Records(context.Context, func(*eventlog.Record) error) error { return nil }
 func (blank) Close() error                                                { return nil }
 
@@ -149,7 +150,7 @@ func (j *Job) CheckUnused(ctx context.Context, log *logrus.Entry) error {
 // old users are too old for new users of the same names.
 type withoutAuth struct{ snapshot.Source }
 
-func (r withoutAuth) State() snapshot.State {
+func (r withoutAuth) State() mvcc.State {
 	state := r.Source.State()
 	state.Auth, _ = auth.Load(false, state.Auth.Revision(), nil, nil) // the source has checked the revision
 	return state
@@ -170,7 +171,7 @@ func (j *Job) ExposesKeys(ctx context.Context, log *logrus.Entry) (bool, error) 
 
 // LoneTenant returns a tenant's name if the job replaces data that has other roles with the backup of
 // that tenant. Such a backup has a role at auth revision 1, whereas adding a role raises that revision.
-func (j *Job) LoneTenant(ctx context.Context, backup snapshot.State, log *logrus.Entry) (string, error) {
+func (j *Job) LoneTenant(ctx context.Context, backup mvcc.State, log *logrus.Entry) (string, error) {
 	roles := backup.Auth.Roles()
 	if backup.Auth.Revision() != 1 || len(roles) != 1 {
 		return "", nil
@@ -182,16 +183,16 @@ func (j *Job) LoneTenant(ctx context.Context, backup snapshot.State, log *logrus
 	return "", ctx.Err()
 }
 
-func (j *Job) oldState(ctx context.Context, log *logrus.Entry) (snapshot.State, error) {
+func (j *Job) oldState(ctx context.Context, log *logrus.Entry) (mvcc.State, error) {
 	old, err := j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, log)
 	if err != nil {
-		return snapshot.State{}, err
+		return mvcc.State{}, err
 	}
 	return old.State(), old.Close()
 }
 
 // sharedState is oldState for a shared database. Missing or damaged data is no error if it is known to have no server.
-func (j *Job) sharedState(ctx context.Context, log *logrus.Entry) (snapshot.State, error) {
+func (j *Job) sharedState(ctx context.Context, log *logrus.Entry) (mvcc.State, error) {
 	old, err := j.oldState(ctx, log)
 	if err == nil || errors.Is(err, driver.ErrIdle) {
 		return old, nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 const encryptedSnapshot = "keelson-0123456789abcdef-9-20200101T000000Z.db.age"
@@ -86,7 +86,7 @@ func TestHiddenLocationIsNotPlain(t *testing.T) {
 	}))
 	defer server.Close()
 	for url, hidden := range map[string]bool{"s3://backups/site": true, "s3://backups/sit": false} {
-		s3, err := backup.NewS3(backup.S3Options{URL: url, Endpoint: server.URL})
+		s3, err := objstore.NewS3(s3config.Options{URL: url, Endpoint: server.URL})
 		if err != nil {
 			t.Fatal(err)
 		}

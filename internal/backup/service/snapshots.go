@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -152,7 +153,7 @@ func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 	if err != nil {
 		return c, err
 	}
-	sink := &hashingSink{Sink: file, hash: snapshot.NewHasher(), dir: filepath.Dir(path)}
+	sink := &hashingSink{Sink: file, hash: mvcc.NewHasher(), dir: filepath.Dir(path)}
 	done, err := snapshot.Copy(ctx, sink, src, nil)
 	c = contents(src.State())
 	c.Records, c.Hash = done.Records, sink.hash.Sum()
@@ -160,7 +161,7 @@ func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 }
 
 // contents returns what a state says of a snapshot. The caller counts the records.
-func contents(s snapshot.State) backup.Contents {
+func contents(s mvcc.State) backup.Contents {
 	return backup.Contents{Revision: s.Revision, Compacted: s.Compacted, Leases: len(s.Leases)}
 }
 
@@ -176,7 +177,7 @@ func readSnapshot(ctx context.Context, path string) (c backup.Contents, err erro
 	if !file.HasChecksum() {
 		return c, errNoChecksum
 	}
-	hash := snapshot.NewHasher()
+	hash := mvcc.NewHasher()
 	c = contents(file.State())
 	err = file.Records(ctx, func(r *eventlog.Record) error {
 		c.Records++
@@ -191,7 +192,7 @@ func readSnapshot(ctx context.Context, path string) (c backup.Contents, err erro
 // whoever fills it. The file is then removed, so that the data gets the space.
 type hashingSink struct {
 	snapshot.Sink
-	hash  *snapshot.Hasher
+	hash  *mvcc.Hasher
 	dir   string
 	added int // bytes since the last look at the disk
 }

@@ -16,13 +16,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -108,7 +108,7 @@ func TestBackupsOfOtherData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	to, err := datadir.Place(dir).Target(&datastore.Config{}, true)
+	to, err := datadir.Place(dir).Target(&driver.Config{}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestBackupsOfOtherData(t *testing.T) {
 		t.Errorf("after a restore: %q", all)
 	}
 	for _, suffix := range []string{"", "-wal", "-shm", ".lock"} {
-		if err := os.Remove(filepath.Join(dir, sqlite.FileName+suffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(filepath.Join(dir, layout.Database+suffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -92,7 +93,7 @@ func (s *Service) awaitRestore(ctx context.Context, step func(context.Context) e
 // consumer hangs. An open export keeps compaction from freeing space, and the log from closing.
 // Records may be called only once.
 type relay struct {
-	state   snapshot.State
+	state   mvcc.State
 	records chan eventlog.Record
 	cancel  context.CancelFunc
 	err     error // set before records is closed
@@ -118,7 +119,7 @@ func newRelay(ctx context.Context, src snapshot.Source) *relay {
 	return r
 }
 
-func (r *relay) State() snapshot.State { return r.state }
+func (r *relay) State() mvcc.State { return r.state }
 
 func (r *relay) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	for record := range r.records {

@@ -10,18 +10,17 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // endless is a source that never runs out of records. Close closes the channel.
 type endless chan struct{}
 
-func (endless) State() snapshot.State { return snapshot.State{} }
-func (e endless) Close() error        { close(e); return nil }
+func (endless) State() mvcc.State { return mvcc.State{} }
+func (e endless) Close() error    { close(e); return nil }
 
 func (endless) Records(_ context.Context, fn func(*eventlog.Record) error) (err error) {
 	for err == nil {
@@ -66,7 +65,7 @@ func (h hungPlace) List(context.Context, string) ([]string, error) { <-h.until; 
 func TestHungLocationDoesNotStopTheOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hung := &location{store: hungPlace{until: t.Context().Done()}}
-		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {store: backup.Directory(t.TempDir())}}
+		g := plainGuard{snapshotDirFlag: hung, continuousFlag: {store: objstore.Directory(t.TempDir())}}
 		if _, err := g.refusePlain(t.Context(), continuousFlag, past{encrypted: true}); !errors.Is(err, errNoAnswer) {
 			t.Errorf("while it may have encrypted backups: %v", err)
 		}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
@@ -121,7 +122,7 @@ func backupWithRole(t *testing.T) {
 
 // bucketTimeout: the limit pauses for the lookup, and then expires.
 func bucketTimeout(t *testing.T) {
-	bucket, err := objstore.NewS3(objstore.S3Options{URL: "s3://" + s3test.Bucket, Endpoint: named(s3test.Start(t, false).URL)})
+	bucket, err := objstore.NewS3(s3config.Options{URL: "s3://" + s3test.Bucket, Endpoint: named(s3test.Start(t, false).URL)})
 	testaid.Must(t, err)
 	bucket.Transport().Proxy = nil
 	ctx, cancel := objstore.WithTimeout(t.Context(), 5*time.Second, context.DeadlineExceeded)

@@ -10,6 +10,7 @@ import (
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
@@ -43,7 +44,7 @@ func TestCheck(t *testing.T) {
 		t.Errorf("%d, %s%s, want %s", code, out, stderr, want)
 	}
 
-	db, err := sql.Open("sqlite", filepath.Join(dir, sqlite.FileName))
+	db, err := sql.Open("sqlite", filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
@@ -244,7 +245,7 @@ func TestDamagedValueInHistory(t *testing.T) {
 		backup = s.Save(t.TempDir(), 6, 1)
 		s.Set("/k", "fifth")
 	})
-	path := filepath.Join(data, sqlite.FileName)
+	path := filepath.Join(data, layout.Database)
 	file, err := os.ReadFile(path)
 	testaid.Must(t, errors.Join(err, os.WriteFile(path, bytes.ReplaceAll(file, []byte("to be damaged"), []byte("has been hit!")), 0o600)))
 	session((*clitest.Store).CompactAll)

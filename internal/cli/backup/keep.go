@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // keptDir returns the directory for copies of replaced data.
@@ -32,7 +32,7 @@ func keptName(old copying.Replaced, at cli.Location, flags *cli.DataFlags, files
 }
 
 // keepCopy copies data to a path from keptName, unless that takes the space that backup needs.
-func keepCopy(ctx context.Context, cmd *cobra.Command, data cli.Location, path string, backup snapshot.State) (err error) {
+func keepCopy(ctx context.Context, cmd *cobra.Command, data cli.Location, path string, backup mvcc.State) (err error) {
 	restore.RemoveUnfinished(filepath.Dir(path))
 	switch err = os.MkdirAll(filepath.Dir(path), 0o700); {
 	case err != nil:
@@ -52,7 +52,7 @@ func keepCopy(ctx context.Context, cmd *cobra.Command, data cli.Location, path s
 }
 
 // keepReplaced keeps a copy for snapshot restore --force. Scripts rely on that flag, so a failure is only a warning.
-func (r *restoreCommand) keepReplaced(ctx context.Context, cmd *cobra.Command, to cli.Location, backup snapshot.State) error {
+func (r *restoreCommand) keepReplaced(ctx context.Context, cmd *cobra.Command, to cli.Location, backup mvcc.State) error {
 	if r.old.Revision <= 1 && r.old.Obstacle == "" {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/pkg/durable"
@@ -47,7 +47,7 @@ func TestForcedRestoreOnFullDisk(t *testing.T) {
 	clitest.MustRun(t, "snapshot", "save", file, "--endpoints="+s.Endpoint)
 	restore := "snapshot restore " + file + " --force --data-dir=" + disk + "/data"
 	clitest.Prints(t, clitest.ExitOK, restore)
-	old, err := os.ReadFile(disk + "/data/" + sqlitefile.DatabaseName)
+	old, err := os.ReadFile(disk + "/data/" + layout.Database)
 	testaid.Must(t, err)
 	for free, cause := range map[int64]string{100 << 10: "MiB free", int64(len(old)) - 8<<10: "no space left"} {
 		testaid.Must(t, os.WriteFile(disk+"/other", nil, 0o600))
@@ -55,7 +55,7 @@ func TestForcedRestoreOnFullDisk(t *testing.T) {
 		testaid.Must(t, err)
 		testaid.Must(t, os.WriteFile(disk+"/other", make([]byte, all-free), 0o600))
 		clitest.Prints(t, clitest.ExitFailed, restore, cause, "nothing was changed")
-		if now, err := os.ReadFile(disk + "/data/" + sqlitefile.DatabaseName); err != nil || !bytes.Equal(now, old) {
+		if now, err := os.ReadFile(disk + "/data/" + layout.Database); err != nil || !bytes.Equal(now, old) {
 			t.Errorf("with %d bytes free, the old data has changed: %v", free, err)
 		}
 	}

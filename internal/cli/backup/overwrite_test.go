@@ -7,17 +7,17 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 func TestSnapshotNeverReplacesDatabase(t *testing.T) {
 	from, _ := clitest.NewData(t)
 	dir, _ := clitest.NewData(t)
-	for _, name := range []string{sqlite.FileName, sqlite.FileName + "-wal", sqlite.FileName + "-shm", sqlite.JournalName, sqlite.FileName + ".lock"} {
+	for _, name := range []string{layout.Database, layout.Database + "-wal", layout.Database + "-shm", layout.Journal, layout.Database + ".lock"} {
 		file := filepath.Join(dir, name)
 		for _, args := range [][]string{
 			{"snapshot", "save", file, "--data-dir", from},
@@ -30,7 +30,7 @@ func TestSnapshotNeverReplacesDatabase(t *testing.T) {
 			}
 		}
 	}
-	backup := filepath.Join(t.TempDir(), sqlite.FileName)
+	backup := filepath.Join(t.TempDir(), layout.Database)
 	for range 2 {
 		clitest.MustRun(t, "snapshot", "save", backup, "--data-dir", dir, "--force")
 	}
@@ -45,14 +45,14 @@ func TestRestoreChecksWALDirFirst(t *testing.T) {
 		return append([]string{"snapshot", "restore", file, "--name=a", "--initial-cluster=a=http://127.0.0.1:1", "--wal-dir", log, "--data-dir"}, more...)
 	}
 	clitest.MustRun(t, restore(filepath.Join(work, "other"))...)
-	before, err := os.Stat(filepath.Join(dir, sqlite.FileName))
+	before, err := os.Stat(filepath.Join(dir, layout.Database))
 	testaid.Must(t, err)
 	for _, args := range [][]string{restore(fresh, "--dry-run"), restore(fresh), restore(dir, "--force")} {
 		if _, stderr, code := clitest.Run(t, nil, args...); code != clitest.ExitFailed || !strings.Contains(stderr, "nothing was changed: --wal-dir") {
 			t.Errorf("%v: %d, %s", args, code, stderr)
 		}
 	}
-	if after, err := os.Stat(filepath.Join(dir, sqlite.FileName)); err != nil || !os.SameFile(before, after) {
+	if after, err := os.Stat(filepath.Join(dir, layout.Database)); err != nil || !os.SameFile(before, after) {
 		t.Errorf("the database was replaced: %v", err)
 	}
 	testaid.Must(t, os.Rename(log, log+".old"))

@@ -12,8 +12,9 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -100,7 +101,7 @@ func (r *recovery) command(environ []string) *cobra.Command {
 func (r *recovery) parse(source string) error {
 	server := &r.DataFlags.Config.Server
 	h := cli.HostOf(r.cmd.Context())
-	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", datastore.Config{Host: h, Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
+	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", driver.Config{Host: h, Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
 	r.Rehearsal, r.Writer = !r.Replace, writerOf(h, r.DataFlags, r.data)
 	switch typed := r.cmd.Flags().Changed; {
 	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
@@ -170,7 +171,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 }
 
 // foreseeCopy lets a dry run fail if keepCopy would lack the space.
-func (r *recovery) foreseeCopy(backup snapshot.State) error {
+func (r *recovery) foreseeCopy(backup mvcc.State) error {
 	dir := r.to.Directory()
 	if !r.DryRun || r.kept == "" || dir == "" {
 		return nil
@@ -207,7 +208,7 @@ func (r *recovery) checkStopped(ctx context.Context) error {
 }
 
 // change asks, keeps a copy of the old data, and then runs replace.
-func (r *recovery) change(ctx context.Context, needs snapshot.State, replace func() error) (err error) {
+func (r *recovery) change(ctx context.Context, needs mvcc.State, replace func() error) (err error) {
 	if err := r.confirm(ctx); err != nil {
 		return err
 	}

@@ -13,11 +13,11 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
@@ -72,9 +72,9 @@ func (r *recovery) emptyNode(ctx context.Context) error {
 	}
 	cli.Printf(r.cmd, "Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))
 	if r.DryRun {
-		return r.foreseeCopy(snapshot.State{})
+		return r.foreseeCopy(mvcc.State{})
 	}
-	err := r.change(ctx, snapshot.State{}, func() error { return restore.Empty(r.to.Directory()) })
+	err := r.change(ctx, mvcc.State{}, func() error { return restore.Empty(r.to.Directory()) })
 	if err == nil {
 		cli.Printf(r.cmd, "\nThis node is empty, and gets its data from the others.\nNext: once no node has the old data, start keelson%s on all of them.", r.how("start"))
 	}

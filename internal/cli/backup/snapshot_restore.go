@@ -18,8 +18,9 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
@@ -98,7 +99,7 @@ var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "ini
 func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
 	r.To, r.Bump = to.Data, int64(r.bumpRevision)
-	r.Config = datastore.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
+	r.Config = driver.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
 	switch {
 	case r.markCompacted != (r.bumpRevision > 0):
 		return config.Usagef("--bump-revision and --mark-compacted belong together: use both or neither")
@@ -110,7 +111,7 @@ func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) 
 		r.Config.Cluster = server.Cluster
 	case typed("initial-advertise-peer-urls"):
 		return config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
-	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != datastore.DefaultClusterToken:
+	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != driver.DefaultClusterToken:
 		r.Config.Cluster.InitialClusterToken = server.Cluster.InitialClusterToken
 	}
 	if _, err = to.Target(new(r.Config), r.Replace); err == nil {
@@ -177,7 +178,7 @@ func (r *restoreCommand) checkTarget(ctx context.Context, cmd *cobra.Command, to
 		"stop them all, and try again; a server that has crashed counts for up to 15 s", to)
 }
 
-func checkNotTenant(ctx context.Context, cmd *cobra.Command, job *restore.Job, backup snapshot.State) error {
+func checkNotTenant(ctx context.Context, cmd *cobra.Command, job *restore.Job, backup mvcc.State) error {
 	to := cli.DataLocation(job.To)
 	defer to.StartWait(ctx).End()
 	tenant, err := job.LoneTenant(ctx, backup, copying.ReplacedLogger(cmd))

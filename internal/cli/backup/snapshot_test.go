@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 func TestSnapshotThereAndBack(t *testing.T) {
@@ -135,7 +135,7 @@ func TestSnapshotEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	clitest.MustRun(t, "snapshot", "restore", file, "--config-file", yaml)
-	if _, err := os.Stat(filepath.Join(to, sqlite.FileName)); err != nil {
+	if _, err := os.Stat(filepath.Join(to, layout.Database)); err != nil {
 		t.Error(err)
 	}
 	_, errs, code := clitest.Run(t, []string{"ETCDCTL_ENDPOINTS=unix://" + work + "/ours.sock", "ETCDCTL_DIAL_TIMEOUT=50ms"}, "snapshot", "save", file+"2")

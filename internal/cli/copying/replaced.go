@@ -7,10 +7,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -26,7 +26,7 @@ type Replaced struct {
 
 // InspectReplaced changes nothing, unlike opening the data.
 func InspectReplaced(ctx context.Context, cmd *cobra.Command, at cli.Location) (old Replaced) {
-	target, err := at.Target(&datastore.Config{Logger: ReplacedLogger(cmd)}, false)
+	target, err := at.Target(&driver.Config{Logger: ReplacedLogger(cmd)}, false)
 	if err != nil {
 		return old
 	}

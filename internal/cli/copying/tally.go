@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -14,7 +15,7 @@ import (
 // Tally counts the records that pass through it to a sink, or to none in a dry run.
 type Tally struct {
 	to    snapshot.Sink // nil in a dry run
-	State snapshot.State
+	State mvcc.State
 	Began time.Time
 	live  map[uint64]uint64 // hashes of keys and their values
 
@@ -34,7 +35,7 @@ func newTally(to snapshot.Sink) *Tally {
 }
 
 // Begin implements snapshot.Sink.
-func (t *Tally) Begin(ctx context.Context, state snapshot.State) error {
+func (t *Tally) Begin(ctx context.Context, state mvcc.State) error {
 	t.State = state
 	if t.to == nil {
 		return nil
@@ -80,7 +81,7 @@ func (t *Tally) Abort() error {
 }
 
 // Needs returns the size of the records, for CheckSpace.
-func (t *Tally) Needs() snapshot.State { return snapshot.State{Bytes: t.bytes, Records: t.Versions} }
+func (t *Tally) Needs() mvcc.State { return mvcc.State{Bytes: t.bytes, Records: t.Versions} }
 
 // Since counts the keys that differ from those of earlier.
 func (t *Tally) Since(earlier *Tally) (created, changed, deleted int) {
@@ -95,7 +96,7 @@ func (t *Tally) Since(earlier *Tally) (created, changed, deleted int) {
 }
 
 // AccountsOf returns the number of users and roles as text, if there are any.
-func AccountsOf(state snapshot.State) string {
+func AccountsOf(state mvcc.State) string {
 	users, roles := state.Auth.Accounts()
 	if users+roles == 0 {
 		return ""

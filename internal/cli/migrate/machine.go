@@ -20,13 +20,13 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/cli/transfer"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/version"
 )
 
@@ -63,9 +63,9 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 	if dir == "" || !slices.Contains(server.ListenClientURLs, cli.PackagedServer(h)) {
 		return nil, switchover.ErrLayout.Errorf("the keelson service is not a server on SQLite that listens on %s", cli.PackagedServer(h))
 	}
-	state := func(ctx context.Context) (snapshot.State, error) {
+	state := func(ctx context.Context) (mvcc.State, error) {
 		if !layout.Inspect(dir).Database {
-			return snapshot.State{}, nil
+			return mvcc.State{}, nil
 		}
 		if _, err := execute(ctx, "systemctl", "is-active", "keelson"); err == nil {
 			return stateOf(ctx, cmd, cli.ServerLocation(cli.PackagedServer(h)))
@@ -127,18 +127,18 @@ func backupLocations(c embed.BackupConfig, dataDir string) (locations switchover
 	return locations
 }
 
-func oldState(ctx context.Context, path string) (snapshot.State, error) {
+func oldState(ctx context.Context, path string) (mvcc.State, error) {
 	from, err := cli.ParseLocation(path)
 	if err != nil {
-		return snapshot.State{}, err
+		return mvcc.State{}, err
 	}
 	return stateOf(ctx, cli.Quiet(new(pflag.FlagSet)), from) // the warnings of a source are about importing it
 }
 
-func stateOf(ctx context.Context, cmd cli.Caller, from cli.Location) (snapshot.State, error) {
+func stateOf(ctx context.Context, cmd cli.Caller, from cli.Location) (mvcc.State, error) {
 	src, err := cli.DefaultAccess(cli.HostOf(ctx)).Open(ctx, cmd, from, false)
 	if err != nil {
-		return snapshot.State{}, err
+		return mvcc.State{}, err
 	}
 	return src.State(), src.Close()
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/past"
 )
 
@@ -49,7 +49,7 @@ type timeline struct {
 // timelinesAt returns the sources that cover the window q, or nil if text names no continuous
 // backup. The first has the end of the window.
 func timelinesAt(ctx context.Context, cmd *cobra.Command, text string, q continuous.Query) ([]part, error) {
-	if strings.HasPrefix(text, backup.S3Scheme) && isPattern(text) {
+	if strings.HasPrefix(text, objstore.S3Scheme) && isPattern(text) {
 		return nil, nil
 	}
 	found, err := cli.FindBackups(ctx, cmd, text)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/backup"
 	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/drivers"
@@ -149,7 +150,7 @@ func isPattern(name string) bool { return strings.ContainsAny(name, "*?[") }
 // backupsAt returns the backups in a directory, with a prefix in S3, or that match a
 // pattern. It returns nil if text names a single place.
 func backupsAt(ctx context.Context, text string) ([]part, error) {
-	if strings.HasPrefix(text, backup.S3Scheme) {
+	if strings.HasPrefix(text, objstore.S3Scheme) {
 		return backupsInS3(ctx, text)
 	}
 	if strings.Contains(text, "://") || strings.HasPrefix(text, cli.KinePrefix) {
@@ -235,11 +236,11 @@ func backupsInS3(ctx context.Context, text string) ([]part, error) {
 		return nil, err
 	}
 	defer cli.Location{Kind: cli.KindS3, Address: dir}.StartWait(ctx).End()
-	objects, err := backup.List(ctx, dir, opt)
+	objects, err := objstore.List(ctx, dir, opt)
 	switch {
 	case err != nil && dir == text:
 		return nil, nil // an object that may be read, but not listed
-	case errors.Is(err, backup.ErrUsage):
+	case errors.Is(err, objstore.ErrUsage):
 		return nil, config.Usagef("%s", err)
 	case err != nil:
 		return nil, err

@@ -11,9 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 const damagedKey = "/registry/configmaps/shop/app"
@@ -29,7 +29,7 @@ func withDamagedValue(t *testing.T) *clitest.Server {
 	s.Set(damagedKey+"2", "sound")
 	s.CompactAll()
 	w.Stop(syscall.SIGTERM)
-	path := filepath.Join(w.Dir, "data", sqlite.FileName)
+	path := filepath.Join(w.Dir, "data", layout.Database)
 	file, err := os.ReadFile(path)
 	testaid.Must(t, errors.Join(err, os.WriteFile(path, bytes.ReplaceAll(file, []byte("to be damaged"), []byte("has been hit!")), 0o600)))
 	return w

@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -80,7 +80,7 @@ func newImport(environ []string) *cobra.Command {
 		access.TempDir = to.TempDir()
 		var target datalog.Target // nil if a dry run names no target
 		if to.Kind != cli.KindNone {
-			settings := datastore.Config{Logger: cli.QuietLogger(cmd), ImportName: importName(ctx, from, to, access.Config)}
+			settings := driver.Config{Logger: cli.QuietLogger(cmd), ImportName: importName(ctx, from, to, access.Config)}
 			if target, err = to.Target(&settings, flags.force); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -31,14 +32,14 @@ type keyVersion struct {
 
 // contents is what verify compares of a source.
 type contents struct {
-	state    snapshot.State
+	state    mvcc.State
 	keys     map[string]keyVersion
 	versions int64     // including tombstones
 	history  [4]uint64 // hash of all versions; their order within a revision does not matter
 	bytes    int64
 }
 
-func newContents(state snapshot.State) *contents {
+func newContents(state mvcc.State) *contents {
 	return &contents{state: state, keys: make(map[string]keyVersion)}
 }
 
@@ -180,8 +181,8 @@ func compareNamed[M interface {
 	}
 }
 
-func compareLeases(a, b []snapshot.Lease, differ func(string)) {
-	ttls := func(leases []snapshot.Lease) map[int64]int64 {
+func compareLeases(a, b []mvcc.Lease, differ func(string)) {
+	ttls := func(leases []mvcc.Lease) map[int64]int64 {
 		m := make(map[int64]int64)
 		for _, l := range leases {
 			m[l.ID] = l.TTL

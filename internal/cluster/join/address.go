@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 const peerPort = "2380"
@@ -27,7 +27,7 @@ func PeerURL(text string) (string, error) {
 	if notIP == nil {
 		host = ip.String()
 	}
-	u, err := listen.ParseURL("https://" + net.JoinHostPort(host, port))
+	u, err := endpoint.ParseURL("https://" + net.JoinHostPort(host, port))
 	if err != nil || u.Wildcard() || notIP != nil && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789.-_") != "" {
 		return "", fmt.Errorf("%q is not the address of a node, such as 10.0.0.1 or https://10.0.0.1:2380", text)
 	}

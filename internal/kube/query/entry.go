@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
@@ -83,10 +84,10 @@ func (o *Store) DecodeUnmasked(key string, value []byte, revision int64) (object
 		decode = object.DecodeShort
 	}
 	decoded, err := decode(value, revision)
-	if err != nil && string(value) == archive.ThinnedValue {
+	if err != nil && string(value) == pack.ThinnedValue {
 		return decoded, past.ErrThinned
 	}
-	if err != nil && string(value) == archive.PurgedValue {
+	if err != nil && string(value) == pack.PurgedValue {
 		return decoded, past.ErrPurged
 	}
 	if err != nil && string(value) == archive.LostValue {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -175,9 +175,9 @@ func (o *Store) LineOf(e *Entry) *LogLine {
 		return line
 	case e.Deleted:
 		line.Change = logDeleted
-	case string(e.Before) == archive.ThinnedValue:
+	case string(e.Before) == pack.ThinnedValue:
 		line.Problem = "the version before it was thinned out"
-	case string(e.Before) == archive.PurgedValue:
+	case string(e.Before) == pack.PurgedValue:
 		line.Problem = "the version before it was purged"
 	case e.Created == e.Revision:
 		line.Change = logCreated

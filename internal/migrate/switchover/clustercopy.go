@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -29,10 +30,10 @@ func (c cluster) retiredDatabase() string { return filepath.Join(c.oldFiles()[0]
 // fencedSource replaces the alarms of a source.
 type fencedSource struct {
 	snapshot.Source
-	alarms []snapshot.Alarm
+	alarms []mvcc.Alarm
 }
 
-func (f fencedSource) State() snapshot.State {
+func (f fencedSource) State() mvcc.State {
 	state := f.Source.State()
 	state.Alarms = f.alarms
 	return state
@@ -53,7 +54,7 @@ func (c cluster) importCopy(ctx context.Context) error {
 	src := fencedSource{Source: old}
 	var nodes []string
 	for i, node := range c.Members {
-		src.alarms = append(src.alarms, snapshot.Alarm{Member: uint64(c.fence(i)), Alarm: int32(pb.AlarmType_CORRUPT)})
+		src.alarms = append(src.alarms, mvcc.Alarm{Member: uint64(c.fence(i)), Alarm: int32(pb.AlarmType_CORRUPT)})
 		nodes = append(nodes, node.Name+"="+node.PeerURL)
 	}
 	config := driver.Config{Name: c.Members[c.Self].Name, ImportName: lineage.MigratedName(strings.TrimSpace(c.StoreID))}
@@ -78,11 +79,11 @@ func (c cluster) importCopy(ctx context.Context) error {
 }
 
 // checkStopped checks that the fence has held until etcd stopped. Its log then has only refused writes beyond the database.
-func (m *clusterMove) checkStopped(old snapshot.State, members int) error {
+func (m *clusterMove) checkStopped(old mvcc.State, members int) error {
 	switch {
 	case members != len(m.Members):
 		return fmt.Errorf("etcd now has %d members", members)
-	case old.Revision != m.CopyRevision || !slices.ContainsFunc(old.Alarms, func(a snapshot.Alarm) bool { return alarm(a.Member) == m.fence(m.Self) }):
+	case old.Revision != m.CopyRevision || !slices.ContainsFunc(old.Alarms, func(a mvcc.Alarm) bool { return alarm(a.Member) == m.fence(m.Self) }):
 		return errors.New("etcd's alarm was cleared before etcd stopped")
 	}
 	return nil
@@ -142,10 +143,10 @@ func (c cluster) exportCopy(ctx context.Context) error {
 }
 
 // etcdState also checks the structure of the file.
-func etcdState(ctx context.Context, file string) (snapshot.State, error) {
+func etcdState(ctx context.Context, file string) (mvcc.State, error) {
 	db, err := etcdfile.Open(ctx, file, etcdfile.OpenOptions{})
 	if err != nil {
-		return snapshot.State{}, err
+		return mvcc.State{}, err
 	}
 	return db.State(), db.Close()
 }

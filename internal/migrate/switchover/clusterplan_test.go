@@ -8,8 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 func TestMatchOffers(t *testing.T) {
@@ -47,7 +47,7 @@ func TestCheckStopped(t *testing.T) {
 		fence, members int
 		accepted       bool
 	}{{1, 0, 3, true}, {2, 0, 3, false}, {0, 0, 3, false}, {1, 1, 3, false}, {1, 0, 4, false}} {
-		err := m.checkStopped(snapshot.State{Revision: tt.revision, Alarms: []snapshot.Alarm{{Member: uint64(m.fence(tt.fence))}}}, tt.members)
+		err := m.checkStopped(mvcc.State{Revision: tt.revision, Alarms: []mvcc.Alarm{{Member: uint64(m.fence(tt.fence))}}}, tt.members)
 		if (err == nil) != tt.accepted {
 			t.Errorf("%+v: %v", tt, err)
 		}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const (
@@ -71,7 +71,7 @@ type Machine struct {
 	// OpenStore opens a directory or a bucket with the service's S3 settings.
 	OpenStore func(ctx context.Context, location string) (objstore.Store, error)
 	// OldState returns the revisions of the old datastore at path.
-	OldState func(ctx context.Context, path string) (snapshot.State, error)
+	OldState func(ctx context.Context, path string) (mvcc.State, error)
 }
 
 // ExecAll runs commands until one fails, and returns its output in the error.

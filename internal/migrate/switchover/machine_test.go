@@ -13,11 +13,11 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 const (
@@ -68,7 +68,7 @@ type machine struct {
 	nodes                             int
 }
 
-type snapshotState = snapshot.State
+type snapshotState = mvcc.State
 
 func newSnapshot(t *testing.T) []byte {
 	dir, _ := clitest.NewData(t)

@@ -10,12 +10,12 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // protected is a source with authentication.
@@ -24,7 +24,7 @@ type protected struct {
 	auth auth.State
 }
 
-func (p protected) State() snapshot.State {
+func (p protected) State() mvcc.State {
 	state := p.keys.State()
 	state.Auth = p.auth
 	return state

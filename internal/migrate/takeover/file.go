@@ -16,7 +16,8 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/pkg/datastore"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -69,7 +70,7 @@ func (f *file) source(ctx context.Context, log *logrus.Entry, dir string) (snaps
 }
 
 func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (s fileStatus, err error) {
-	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
+	target, err := drivers.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
 	if err == nil {
 		err = target.Check(ctx)
 	}
@@ -194,7 +195,7 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 }
 
 func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (err error) {
-	var previous snapshot.State
+	var previous mvcc.State
 	if old := f.dir() + oldSuffix; exists(old) {
 		if previous, err = stateOf(f.source(ctx, log, old)); err != nil {
 			return refusef("cannot read the users and roles in %s: %s. To start without them, move that directory away", old, err)
@@ -206,7 +207,7 @@ func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (er
 	if restored, err := t.restore(ctx, drivers.Directory(f.dir())); restored || err != nil {
 		return err
 	}
-	target, err := drivers.Directory(f.dir()).Target(&datastore.Config{Logger: log}, false)
+	target, err := drivers.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -13,18 +14,18 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
-func (s subject) stateOf(src snapshot.Source, err error) snapshot.State {
+func (s subject) stateOf(src snapshot.Source, err error) mvcc.State {
 	s.t.Helper()
 	testaid.Must(s.t, err)
 	defer func() { testaid.Must(s.t, src.Close()) }()
 	return src.State()
 }
 
-func (s subject) kineState() snapshot.State {
+func (s subject) kineState() mvcc.State {
 	return s.stateOf(kine.OpenURL(s.t.Context(), s.url, kine.Options{WhileRunning: true}))
 }
 
-func (s subject) keelsonState() snapshot.State {
+func (s subject) keelsonState() mvcc.State {
 	return s.stateOf(s.take().Source(s.t.Context(), snapshot.Aside{}, quiet))
 }
 
@@ -39,7 +40,7 @@ func TestReplacedRevisions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := subject{t, url(t)}
-			replaces := func(what string, old, now snapshot.State) {
+			replaces := func(what string, old, now mvcc.State) {
 				t.Helper()
 				if now.Compacted <= old.Revision+1 {
 					t.Errorf("%s was at revision %d, and the compact revision is %d", what, old.Revision, now.Compacted)

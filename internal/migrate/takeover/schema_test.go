@@ -8,9 +8,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -99,7 +99,7 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 	restore := func(url string) {
 		place, err := drivers.Place(url, "")
 		testaid.Must(t, err)
-		target, err := place.Target(&datastore.Config{Logger: quiet}, false)
+		target, err := place.Target(&driver.Config{Logger: quiet}, false)
 		testaid.Must(t, err)
 		_, err = snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), keys{"a"}, nil)
 		testaid.Must(t, err)
@@ -136,7 +136,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 	restore := func(url string) error {
 		place, err := drivers.Place(url, "")
 		testaid.Must(t, err)
-		target, err := place.Target(&datastore.Config{Logger: quiet}, true)
+		target, err := place.Target(&driver.Config{Logger: quiet}, true)
 		if err == nil {
 			_, err = snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), keys{"a"}, nil)
 		}

@@ -10,8 +10,9 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
@@ -188,11 +189,11 @@ func (c *connection) importTable(ctx context.Context, log *logrus.Entry, positio
 	if restored, err := c.restore(ctx, place); restored || err != nil {
 		return err
 	}
-	target, err := place.Target(&datastore.Config{Logger: log}, position > 0)
+	target, err := place.Target(&driver.Config{Logger: log}, position > 0)
 	if err != nil {
 		return err
 	}
-	var previous snapshot.State
+	var previous mvcc.State
 	if position > 0 {
 		if previous, err = stateOf(place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)); err != nil {
 			return fmt.Errorf("read the users and roles of keelson's old data (to start without them, remove that data as in docs/kine.md): %w", err)

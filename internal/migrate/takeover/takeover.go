@@ -46,6 +46,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 	"github.com/keelson-io/keelson/pkg/snapshot/kine"
@@ -156,7 +157,7 @@ type importer struct {
 // run fences the table and imports it into an import that has begun, and always ends that.
 // Whatever can be checked is checked before the fence, so that kine survives a refusal.
 // previous is the state of keelson's data that kine's table supersedes, if there is any.
-func (i importer) run(ctx context.Context, to datalog.Import, previous snapshot.State) (err error) {
+func (i importer) run(ctx context.Context, to datalog.Import, previous mvcc.State) (err error) {
 	target := &begun{to}
 	defer func() {
 		if target.unused != nil {
@@ -217,9 +218,9 @@ func (i importer) check(ctx context.Context) error {
 }
 
 // stateOf returns the state of a source that was just opened, and closes it.
-func stateOf(src snapshot.Source, err error) (snapshot.State, error) {
+func stateOf(src snapshot.Source, err error) (mvcc.State, error) {
 	if err != nil {
-		return snapshot.State{}, err
+		return mvcc.State{}, err
 	}
 	state := src.State()
 	return state, src.Close()
@@ -239,10 +240,10 @@ func (b *begun) Begin(context.Context) (datalog.Import, error) {
 // imported is kine's table with the revisions and users that keelson's data gets.
 type imported struct {
 	snapshot.Source
-	previous snapshot.State // see importer.run
+	previous mvcc.State // see importer.run
 }
 
-func (i imported) State() snapshot.State {
+func (i imported) State() mvcc.State {
 	state := i.Source.State()
 	state.Auth = i.previous.Auth // kine has none, and a killed export must not turn authentication off
 	// An export compacts above keelson's revision, so this table has another history. keelson's

@@ -12,9 +12,10 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
@@ -29,8 +30,8 @@ var quiet = logrus.NewEntry(&logrus.Logger{Out: io.Discard, Formatter: new(logru
 // keys is a source with one put of each key.
 type keys []string
 
-func (k keys) State() snapshot.State { return snapshot.State{Revision: int64(len(k) + 1)} }
-func (keys) Close() error            { return nil }
+func (k keys) State() mvcc.State { return mvcc.State{Revision: int64(len(k) + 1)} }
+func (keys) Close() error        { return nil }
 
 func (k keys) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	for i, key := range k {
@@ -63,7 +64,7 @@ func (s subject) handBack(opt Export) error {
 }
 
 // take returns keelson's data after a start.
-func (s subject) take() (place datastore.Offline) {
+func (s subject) take() (place driver.Offline) {
 	s.t.Helper()
 	testaid.Must(s.t, s.with(func(e Endpoint) error {
 		url, dir, err := e.Take(s.t.Context(), quiet)
@@ -80,7 +81,7 @@ func (s subject) take() (place datastore.Offline) {
 
 // write stands for the writes of a keelson that has taken over.
 func (s subject) write(k snapshot.Source) {
-	target, err := s.take().Target(&datastore.Config{Logger: quiet}, true)
+	target, err := s.take().Target(&driver.Config{Logger: quiet}, true)
 	testaid.Must(s.t, err)
 	_, err = snapshot.Copy(s.t.Context(), datalog.NewSink(target, datalog.Options{}), k, nil)
 	testaid.Must(s.t, err)

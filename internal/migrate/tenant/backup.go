@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/format/rolemark"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -23,7 +24,7 @@ type backup struct {
 }
 
 // State implements snapshot.Source.
-func (b backup) State() snapshot.State {
+func (b backup) State() mvcc.State {
 	state := b.Source.State()
 	state.Auth = b.accounts
 	return state
@@ -78,7 +79,7 @@ func (s Server) read(ctx context.Context, t *Tenant, aside snapshot.Aside) (snap
 }
 
 // find returns a tenant of a snapshot, and its users.
-func find(state snapshot.State, name string) (t *Tenant, users []string, err error) {
+func find(state mvcc.State, name string) (t *Tenant, users []string, err error) {
 	var others []*Tenant
 	var names []string
 	for _, has := range state.Auth.Roles() {

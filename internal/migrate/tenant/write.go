@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/remote"
@@ -211,7 +212,7 @@ func (l *locked) apply(ctx context.Context, src snapshot.Source, want map[string
 
 // grantLeases provides the leases of the wanted keys, and keeps them alive until ctx ends. It
 // updates the keys whose lease gets another ID.
-func (l *locked) grantLeases(ctx context.Context, t *Tenant, leases []snapshot.Lease, want map[string]version) error {
+func (l *locked) grantLeases(ctx context.Context, t *Tenant, leases []mvcc.Lease, want map[string]version) error {
 	ids := map[int64]int64{} // a key whose lease is not in the source gets none
 	for _, v := range want {
 		ids[v.lease] = 0
@@ -238,7 +239,7 @@ func (l *locked) grantLeases(ctx context.Context, t *Tenant, leases []snapshot.L
 
 // grantLease keeps the ID of a lease, so that its holder can renew it, unless the ID is in
 // use for other keys or another TTL.
-func (l *locked) grantLease(ctx context.Context, t *Tenant, lease snapshot.Lease) (clientv3.LeaseID, error) {
+func (l *locked) grantLease(ctx context.Context, t *Tenant, lease mvcc.Lease) (clientv3.LeaseID, error) {
 	id := clientv3.LeaseID(lease.ID)
 	_, err := clientv3.RetryLeaseClient(l.Client).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: lease.ID, TTL: lease.TTL})
 	if err = clientv3.ContextError(ctx, err); !errors.Is(err, rpctypes.ErrLeaseExist) {

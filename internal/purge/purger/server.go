@@ -14,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/store"
@@ -22,7 +23,7 @@ import (
 // Server implements purge.Server across generations. Its exported fields are set once, before the first call.
 type Server struct {
 	Log     *logrus.Entry
-	Place   datastore.Place
+	Place   driver.Location
 	DataDir string           // holds the copies of replaced data if Place has no directory; may be empty
 	History *archive.Archive // nil if this server keeps none
 	Backups *service.Service

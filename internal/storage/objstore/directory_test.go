@@ -9,12 +9,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestMistypedBucketIsNoDirectory(t *testing.T) {
 	for _, location := range []string{"s3:/backups/a", "S3:backups", "s3//backups/a"} {
-		if _, err := Open(location, S3Options{}); !errors.Is(err, ErrUsage) {
+		if _, err := Open(location, s3config.Options{}); !errors.Is(err, ErrUsage) {
 			t.Errorf("%s: %v", location, err)
 		}
 	}

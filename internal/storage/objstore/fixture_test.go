@@ -11,6 +11,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/minio/minio-go/v7"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
@@ -36,7 +37,7 @@ func newStorage(t *testing.T, secure bool, options ...gofakes3.Option) *storage 
 	return &storage{s3test.Start(t, secure, options...)}
 }
 
-func (s *storage) place(t *testing.T, opt S3Options) *S3 {
+func (s *storage) place(t *testing.T, opt s3config.Options) *S3 {
 	t.Helper()
 	if opt.URL == "" {
 		opt.URL = "s3://" + bucket + "/some/prefix"

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // Bucket stores immutable objects under flat names. It is safe for concurrent use.
@@ -48,7 +49,7 @@ type Store interface {
 }
 
 // Open returns the store at a directory or an s3:// URL. It does not access it.
-func Open(location string, s3 S3Options) (Store, error) {
+func Open(location string, s3 s3config.Options) (Store, error) {
 	switch {
 	case IsS3(location):
 		s3.URL = location

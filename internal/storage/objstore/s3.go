@@ -24,9 +24,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
-// S3Options say where in S3-compatible storage backups are kept.
-type S3Options = s3config.Options
-
 const (
 	// S3Scheme begins the URL of a bucket.
 	S3Scheme = "s3://"
@@ -68,7 +65,7 @@ type S3 struct {
 }
 
 // NewS3 checks opt without asking the server. The error is ErrUsage.
-func NewS3(given S3Options) (*S3, error) {
+func NewS3(given s3config.Options) (*S3, error) {
 	opt, err := given.Resolve()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", ErrUsage, err.Error()) // a missing file must not pass for a missing backup

@@ -17,6 +17,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
@@ -27,7 +28,7 @@ func TestS3InParts(t *testing.T) {
 	t.Parallel()
 	s := newStorage(t, true)
 	path := testaid.FileOfSize(t, 18<<20)
-	if err := s.place(t, S3Options{}).Keep(t.Context(), path, "large"); err != nil {
+	if err := s.place(t, s3config.Options{}).Keep(t.Context(), path, "large"); err != nil {
 		t.Fatal(err)
 	}
 	object, err := s.Backend.GetObject(bucket, "some/prefix/large", nil)
@@ -111,7 +112,7 @@ func TestS3Fails(t *testing.T) {
 			t.Parallel()
 			s := newStorage(t, name == "cut off")
 			s.SetFault(tt.fault(s))
-			opt := S3Options{}
+			opt := s3config.Options{}
 			if name == "slow" || name == "does not read" {
 				opt.Patience = 300 * time.Millisecond
 			}
@@ -144,7 +145,7 @@ func TestS3Recovers(t *testing.T) {
 		}
 		return fails
 	})
-	if err := s.place(t, S3Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err != nil {
+	if err := s.place(t, s3config.Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err != nil {
 		t.Fatal(err)
 	}
 	if len(s.Objects(t)) != 1 {
@@ -154,21 +155,21 @@ func TestS3Recovers(t *testing.T) {
 
 func TestS3Refuses(t *testing.T) {
 	s := newStorage(t, false, gofakes3.WithTimeSource(gofakes3.FixedTimeSource(time.Now().Add(-time.Hour))))
-	err := s.place(t, S3Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
+	err := s.place(t, s3config.Options{}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
 	if err == nil || !strings.Contains(err.Error(), "correct the clock") {
 		t.Errorf("clock: %v", err)
 	}
 
 	s = newStorage(t, false)
-	err = s.place(t, S3Options{URL: "s3://nowhere"}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
+	err = s.place(t, s3config.Options{URL: "s3://nowhere"}).Keep(t.Context(), testaid.FileOfSize(t, 8), "backup")
 	if err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("bucket: %v", err)
 	}
-	if _, err = s.place(t, S3Options{URL: "s3://nowhere"}).List(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
+	if _, err = s.place(t, s3config.Options{URL: "s3://nowhere"}).List(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("bucket: %v", err)
 	}
 
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	t.Setenv("AWS_ACCESS_KEY_ID", "AKIAOTHER")
 	if err = place.Keep(t.Context(), testaid.FileOfSize(t, 8), "backup"); err == nil || !strings.Contains(err.Error(), "check the credentials") {
 		t.Errorf("credentials: %v", err)
@@ -215,7 +216,7 @@ func TestS3Stop(t *testing.T) {
 			})
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error)
-			go func() { done <- s.place(t, S3Options{}).Keep(ctx, testaid.FileOfSize(t, size), "backup") }()
+			go func() { done <- s.place(t, s3config.Options{}).Keep(ctx, testaid.FileOfSize(t, size), "backup") }()
 			<-hangs
 			start := time.Now()
 			cancel()
@@ -229,10 +230,10 @@ func TestS3Stop(t *testing.T) {
 // TestS3Try: Try finds problems that would make a backup fail, and leaves no objects.
 func TestS3Try(t *testing.T) {
 	s := newStorage(t, false)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err != nil || len(s.Objects(t)) != 0 {
+	if err := s.place(t, s3config.Options{}).Try(t.Context()); err != nil || len(s.Objects(t)) != 0 {
 		t.Errorf("%v, %q", err, s.Objects(t))
 	}
-	if err := s.place(t, S3Options{URL: "s3://nowhere"}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
+	if err := s.place(t, s3config.Options{URL: "s3://nowhere"}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("bucket: %v", err)
 	}
 	refuses := func(methods ...string) {
@@ -245,22 +246,22 @@ func TestS3Try(t *testing.T) {
 		})
 	}
 	refuses(http.MethodPut)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
+	if err := s.place(t, s3config.Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
 		t.Errorf("put: %v", err)
 	}
 	refuses(http.MethodDelete)
 	for range 2 {
-		err := s.place(t, S3Options{}).Try(t.Context())
+		err := s.place(t, s3config.Options{}).Try(t.Context())
 		if !errors.Is(err, ErrNotRemoved) || !strings.Contains(err.Error(), "remove: ") || len(s.Objects(t)) != 1 {
 			t.Errorf("delete: %v, %q", err, s.Objects(t))
 		}
 	}
 	refuses(http.MethodDelete, http.MethodPut) // like a place where objects cannot be replaced
-	if err := s.place(t, S3Options{}).Try(t.Context()); !errors.Is(err, ErrNotRemoved) {
+	if err := s.place(t, s3config.Options{}).Try(t.Context()); !errors.Is(err, ErrNotRemoved) {
 		t.Errorf("replace: %v", err)
 	}
 	refuses(http.MethodDelete, http.MethodPut, http.MethodHead)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
+	if err := s.place(t, s3config.Options{}).Try(t.Context()); err == nil || errors.Is(err, ErrNotRemoved) {
 		t.Errorf("all: %v", err)
 	}
 }
@@ -291,7 +292,7 @@ func TestS3Tidy(t *testing.T) {
 		}
 		return false
 	})
-	if err := s.place(t, S3Options{}).Tidy(t.Context(), "keelson-id-"); err != nil || !slices.Equal(aborted, []string{"old"}) {
+	if err := s.place(t, s3config.Options{}).Tidy(t.Context(), "keelson-id-"); err != nil || !slices.Equal(aborted, []string{"old"}) {
 		t.Errorf("%v, aborted %q", err, aborted)
 	}
 }
@@ -307,7 +308,7 @@ func TestS3Role(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", role.URL)
-	if err := s.place(t, S3Options{}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "the metadata service of the machine, container or service account: ") {
+	if err := s.place(t, s3config.Options{}).Try(t.Context()); err == nil || !strings.Contains(err.Error(), "the metadata service of the machine, container or service account: ") {
 		t.Error(err)
 	}
 }
@@ -317,7 +318,7 @@ func TestS3Options(t *testing.T) {
 	if err := os.WriteFile(ca, []byte("nothing"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, opt := range []S3Options{
+	for _, opt := range []s3config.Options{
 		{}, {URL: "s3://"}, {URL: "s3:///prefix"}, {URL: "s3://key:" + secretKey + "@bucket"}, {URL: "s3://bucket?x=y"}, {URL: "http://bucket/x"}, {URL: "s3://b/x"},
 		{URL: "s3://bucket", Endpoint: "ftp://x"}, {URL: "s3://bucket", Endpoint: "https://u:" + secretKey + "@x"}, {URL: "s3://bucket", Endpoint: "https://x/path"},
 		{URL: "s3://bucket", CAFile: ca}, {URL: "s3://bucket", CAFile: "/nowhere"}, {URL: "s3://bucket", Endpoint: "http://x", CAFile: ca},
@@ -327,11 +328,11 @@ func TestS3Options(t *testing.T) {
 		}
 	}
 	for host, aws := range map[string]bool{"s3.cn-north-1.amazonaws.com.cn": true, "s3.eu-west-1.amazonaws.com": true, "s3.amazonaws.com.example.com": false} {
-		if s, err := NewS3(S3Options{URL: "s3://bucket", Endpoint: "https://" + host}); err != nil || s.aws != aws {
+		if s, err := NewS3(s3config.Options{URL: "s3://bucket", Endpoint: "https://" + host}); err != nil || s.aws != aws {
 			t.Errorf("%s: %+v, %v", host, s, err)
 		}
 	}
-	for _, opt := range []S3Options{{URL: "s3://bucket"}, {URL: "s3://bucket/a/b/"}, {URL: "s3://bucket/a", Endpoint: "minio:9000", Region: "eu"}} {
+	for _, opt := range []s3config.Options{{URL: "s3://bucket"}, {URL: "s3://bucket/a/b/"}, {URL: "s3://bucket/a", Endpoint: "minio:9000", Region: "eu"}} {
 		s, err := NewS3(opt)
 		if err != nil || s.Exposed() || s.String() != strings.TrimSuffix(opt.URL, "/") {
 			t.Errorf("%+v: %v, %v", opt, s, err)
@@ -345,7 +346,7 @@ func TestS3MetadataDisabled(t *testing.T) {
 	for _, name := range []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"} {
 		t.Setenv(name, "")
 	}
-	s, err := NewS3(S3Options{URL: "s3://bucket"})
+	s, err := NewS3(s3config.Options{URL: "s3://bucket"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,11 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 func TestS3HungCredentialProcess(t *testing.T) {
-	place, dir := newStorage(t, false).place(t, S3Options{Patience: 100 * time.Millisecond}), t.TempDir()
+	place, dir := newStorage(t, false).place(t, s3config.Options{Patience: 100 * time.Millisecond}), t.TempDir()
 	config, pipe := filepath.Join(dir, "config"), filepath.Join(dir, "pipe")
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": config, "AWS_SHARED_CREDENTIALS_FILE": config + ".none"} {
 		t.Setenv(name, value)
@@ -36,7 +37,7 @@ func TestS3HungCredentialProcess(t *testing.T) {
 }
 
 func TestS3CredentialProcessWithoutArguments(t *testing.T) {
-	place, dir := newStorage(t, false).place(t, S3Options{}), t.TempDir()
+	place, dir := newStorage(t, false).place(t, s3config.Options{}), t.TempDir()
 	config, helper := filepath.Join(dir, "config"), filepath.Join(dir, "helper")
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": config, "AWS_SHARED_CREDENTIALS_FILE": config + ".none"} {
 		t.Setenv(name, value)
@@ -62,24 +63,24 @@ func TestS3CredentialProcessWithoutArguments(t *testing.T) {
 
 func TestS3MistypedNames(t *testing.T) {
 	s := newStorage(t, false)
-	err := Fetch(t.Context(), "s3://"+bucket+"/typo", S3Options{Endpoint: s.URL}, func(int64) (io.Writer, error) { return io.Discard, nil }, nil)
+	err := Fetch(t.Context(), "s3://"+bucket+"/typo", s3config.Options{Endpoint: s.URL}, func(int64) (io.Writer, error) { return io.Discard, nil }, nil)
 	if err == nil || !strings.Contains(err.Error(), "the spelling of the prefix") {
 		t.Error(err)
 	}
 	prefix := "s3://" + bucket + "/prefix"
-	if err := s.place(t, S3Options{URL: prefix}).Create(t.Context(), "object", []byte("x")); err != nil {
+	if err := s.place(t, s3config.Options{URL: prefix}).Create(t.Context(), "object", []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	if err = Fetch(t.Context(), prefix, S3Options{Endpoint: s.URL}, nil, nil); err == nil || !strings.Contains(err.Error(), "is a prefix") {
+	if err = Fetch(t.Context(), prefix, s3config.Options{Endpoint: s.URL}, nil, nil); err == nil || !strings.Contains(err.Error(), "is a prefix") {
 		t.Error(err)
 	}
-	if _, err = s.place(t, S3Options{URL: "s3://typo"}).Sizes(t.Context()); err == nil || !strings.Contains(err.Error(), "check the bucket's name") {
+	if _, err = s.place(t, s3config.Options{URL: "s3://typo"}).Sizes(t.Context()); err == nil || !strings.Contains(err.Error(), "check the bucket's name") {
 		t.Error(err)
 	}
 }
 
 func TestS3NeverQuotesCredentials(t *testing.T) {
-	place, file := newStorage(t, false).place(t, S3Options{}), filepath.Join(t.TempDir(), "credentials")
+	place, file := newStorage(t, false).place(t, s3config.Options{}), filepath.Join(t.TempDir(), "credentials")
 	for name, value := range map[string]string{"AWS_ACCESS_KEY_ID": "", "AWS_PROFILE": "", "AWS_CONFIG_FILE": file + ".none", "AWS_SHARED_CREDENTIALS_FILE": file} {
 		t.Setenv(name, value)
 	}
@@ -110,7 +111,7 @@ func TestS3PrivateSTS(t *testing.T) {
 	}
 	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", token)
 	t.Setenv("AWS_ENDPOINT_URL_STS", sts.URL)
-	place, err := NewS3(S3Options{URL: "s3://" + bucket, Endpoint: sts.URL, CAFile: ca})
+	place, err := NewS3(s3config.Options{URL: "s3://" + bucket, Endpoint: sts.URL, CAFile: ca})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +127,7 @@ func TestS3PrivateSTS(t *testing.T) {
 }
 
 func TestS3PastedCredentials(t *testing.T) {
-	place := newStorage(t, false).place(t, S3Options{})
+	place := newStorage(t, false).place(t, s3config.Options{})
 	check := func(source string) {
 		t.Helper()
 		client, err := place.login(t.Context(), place.transport)

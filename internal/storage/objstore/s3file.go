@@ -14,12 +14,14 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 // Fetch writes an object to the writer that open returns, as soon as the size is known.
 // url names the object, as s3://bucket/prefix/name; the URL in opt is ignored. report, if
 // not nil, gets the number of bytes received, and the total.
-func Fetch(ctx context.Context, url string, opt S3Options, open func(size int64) (io.Writer, error), report func(done, total int64)) error {
+func Fetch(ctx context.Context, url string, opt s3config.Options, open func(size int64) (io.Writer, error), report func(done, total int64)) error {
 	opt.URL = url
 	s, err := NewS3(opt)
 	if err != nil {

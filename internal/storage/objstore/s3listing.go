@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 var (
@@ -138,7 +140,7 @@ func (s *S3) List(ctx context.Context, prefix string) (names []string, _ error) 
 }
 
 // List returns the objects in url, as s3://bucket/prefix, but not those in subdirectories.
-func List(ctx context.Context, url string, opt S3Options) ([]Object, error) {
+func List(ctx context.Context, url string, opt s3config.Options) ([]Object, error) {
 	opt.URL = url
 	s, err := NewS3(opt)
 	if err != nil {

@@ -7,11 +7,13 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 
 func TestS3PageIsNoListing(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, "<html><body>Back soon</body></html>")
 		return true
@@ -31,7 +33,7 @@ func TestS3PageIsNoListing(t *testing.T) {
 // Such an endpoint takes the whole path for a key, so a listing asks for a missing object.
 func TestS3EndpointWithBucket(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	s.SetFault(func(_ http.ResponseWriter, r *http.Request) bool {
 		r.URL.Path = "/" + bucket + r.URL.Path
 		return false

@@ -12,12 +12,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
 )
 
 func TestS3UnreadableIsNotMissing(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	if err := place.Create(t.Context(), "a", []byte("content")); err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +46,7 @@ func TestS3UnreadableIsNotMissing(t *testing.T) {
 }
 
 func TestS3MissingCredentialsAreNoMissingObject(t *testing.T) {
-	place, file := newStorage(t, false).place(t, S3Options{}), filepath.Join(t.TempDir(), "credentials")
+	place, file := newStorage(t, false).place(t, s3config.Options{}), filepath.Join(t.TempDir(), "credentials")
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_PROFILE", "")
 	t.Setenv("AWS_CONFIG_FILE", file+".none")
@@ -61,7 +62,7 @@ func TestS3MissingCredentialsAreNoMissingObject(t *testing.T) {
 
 func TestS3BrokenDownloadIsRepeated(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	if err := place.Create(t.Context(), "a", []byte("content")); err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +84,7 @@ func TestS3BrokenDownloadIsRepeated(t *testing.T) {
 func TestS3ListsWhereItWrites(t *testing.T) {
 	s := newStorage(t, false)
 	for _, prefix := range []string{"/a//b", "/c/./d/", "/."} {
-		place := s.place(t, S3Options{URL: S3Scheme + bucket + prefix})
+		place := s.place(t, s3config.Options{URL: S3Scheme + bucket + prefix})
 		if err := place.Create(t.Context(), "x", []byte("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +96,7 @@ func TestS3ListsWhereItWrites(t *testing.T) {
 
 func TestS3IsFull(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	for code, full := range map[string]bool{"XMinioAdminBucketQuotaExceeded": true, "QuotaExceeded": true, "AccessDenied": false} {
 		s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool { s3test.Refuse(w, code); return true })
 		if err := place.Create(t.Context(), "a", []byte("a")); IsFull(err) != full {
@@ -106,7 +107,7 @@ func TestS3IsFull(t *testing.T) {
 
 func TestS3DeniedReadOfMissingObject(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	if err := place.Create(t.Context(), "a", []byte("a")); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +131,7 @@ func TestS3TrustsCABundle(t *testing.T) {
 	s, bundle := newStorage(t, true), filepath.Join(t.TempDir(), "ca.pem")
 	t.Setenv("AWS_CA_BUNDLE", bundle)
 	err := os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}), 0o600)
-	place, newErr := NewS3(S3Options{URL: S3Scheme + bucket, Endpoint: s.URL})
+	place, newErr := NewS3(s3config.Options{URL: S3Scheme + bucket, Endpoint: s.URL})
 	if err = errors.Join(err, newErr); err == nil {
 		err = place.Create(t.Context(), "a", []byte("a"))
 	}
@@ -145,7 +146,7 @@ func TestS3NamesCauses(t *testing.T) {
 		w.WriteHeader(http.StatusNotImplemented)
 		return true
 	})
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	if err := place.Create(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), "If-None-Match") {
 		t.Error(err)
 	}
@@ -170,7 +171,7 @@ func TestS3NamesCauses(t *testing.T) {
 
 func TestS3CreateIsRepeatedAfterAConflict(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	var refused atomic.Bool
 	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut || refused.Swap(true) {
@@ -187,7 +188,7 @@ func TestS3CreateIsRepeatedAfterAConflict(t *testing.T) {
 
 func TestS3PageIsNoUpload(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPut {
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -210,7 +211,7 @@ func TestS3UnlistedIsNotMissing(t *testing.T) {
 		}
 		return hidden
 	})
-	if _, err := s.place(t, S3Options{}).Get(t.Context(), "hidden"); !isDenied(err) || errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.place(t, s3config.Options{}).Get(t.Context(), "hidden"); !isDenied(err) || errors.Is(err, fs.ErrNotExist) {
 		t.Error(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -28,7 +29,7 @@ func TestAddresses(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", "")
 	t.Setenv("AWS_ENDPOINT_URL", "")
 	t.Setenv("AWS_REGION", "us-west-2")
-	for want, opt := range map[string]S3Options{
+	for want, opt := range map[string]s3config.Options{
 		"s3.test/backups":                              {Endpoint: "s3.test"},
 		"backups.s3.test:9000":                         {Endpoint: "s3.test:9000", HostStyle: true},
 		"backups.s3.eu-west-1.amazonaws.com":           {Endpoint: "s3.eu-west-1.amazonaws.com"},
@@ -61,14 +62,14 @@ func TestWrongRegionIsNamed(t *testing.T) {
 		_, _ = io.WriteString(w, "<Error><Code>PermanentRedirect</Code></Error>")
 		return true
 	})
-	wrong := s.place(t, S3Options{Region: "us-east-1"})
+	wrong := s.place(t, s3config.Options{Region: "us-east-1"})
 	_, listErr := wrong.Sizes(t.Context())
 	for _, err := range []error{listErr, wrong.Try(t.Context())} {
 		if err == nil || !strings.Contains(err.Error(), "region eu-north-1") {
 			t.Errorf("got %v", err)
 		}
 	}
-	testaid.Must(t, s.place(t, S3Options{Region: "eu-north-1"}).Try(t.Context()))
+	testaid.Must(t, s.place(t, s3config.Options{Region: "eu-north-1"}).Try(t.Context()))
 }
 
 func TestEnvFileIsReadAgain(t *testing.T) {
@@ -78,7 +79,7 @@ func TestEnvFileIsReadAgain(t *testing.T) {
 		testaid.Must(t, os.WriteFile(file, []byte("export AWS_ACCESS_KEY_ID="+id+"\nexport AWS_SECRET_ACCESS_KEY=x\n"), 0o600))
 	}
 	save("revoked")
-	place := newStorage(t, false).place(t, S3Options{EnvFile: file})
+	place := newStorage(t, false).place(t, s3config.Options{EnvFile: file})
 	if err := place.Put(t.Context(), "a", []byte("a")); response(err).Code != "InvalidAccessKeyId" {
 		t.Errorf("with a revoked key in the file, and a valid one in the environment: %v", err)
 	}
@@ -104,7 +105,7 @@ func TestWatchVersions(t *testing.T) {
 		"<Status>Disabled</Status>" + expiry:                                true,
 	} {
 		s := newStorage(t, false)
-		place := s.place(t, S3Options{})
+		place := s.place(t, s3config.Options{})
 		testaid.Must(t, place.Try(t.Context()))
 		if len(place.hidden) > 0 {
 			t.Fatal("a plain bucket counts as versioned")

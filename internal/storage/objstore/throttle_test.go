@@ -7,12 +7,13 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/s3config"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 func TestThrottle(t *testing.T) {
 	s := newStorage(t, false)
-	place := s.place(t, S3Options{})
+	place := s.place(t, s3config.Options{})
 	testaid.Must(t, place.Create(t.Context(), "a", []byte("data")))
 	var throttled atomic.Bool
 	s.SetFault(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -29,7 +30,7 @@ func TestThrottle(t *testing.T) {
 		"Get":  func(ctx context.Context) error { _, err := place.Get(ctx, "a"); return err },
 		"List": func(ctx context.Context) error { _, err := place.List(ctx, ""); return err },
 		"Fetch": func(ctx context.Context) error {
-			return Fetch(ctx, place.String()+"/a", S3Options{Endpoint: "http://" + place.host}, func(int64) (io.Writer, error) { return io.Discard, nil }, nil)
+			return Fetch(ctx, place.String()+"/a", s3config.Options{Endpoint: "http://" + place.host}, func(int64) (io.Writer, error) { return io.Discard, nil }, nil)
 		},
 	} {
 		throttled.Store(true)

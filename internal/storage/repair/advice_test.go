@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -70,7 +71,7 @@ func TestCheckAdvisesNoHopelessRepair(t *testing.T) {
 
 func TestLeftoversAreNamed(t *testing.T) {
 	dir := stopped(t)
-	names := []string{sqlitefile.RepairDir, "before-repair-20300101T000000Z.partial"}
+	names := []string{layout.Repair, "before-repair-20300101T000000Z.partial"}
 	for _, name := range names {
 		testaid.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
 	}

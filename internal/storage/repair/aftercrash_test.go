@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -55,7 +56,7 @@ func TestQueryAfterCrash(t *testing.T) {
 func TestRestoreAfterKilledRepair(t *testing.T) {
 	dir, backup := stopped(t), filepath.Join(t.TempDir(), "backup.db")
 	succeeds(t, "snapshot", "save", backup, "--data-dir="+dir)
-	work := filepath.Join(dir, sqlitefile.RepairDir)
+	work := filepath.Join(dir, layout.Repair)
 	testaid.Must(t, os.Mkdir(work, 0o700))
 	write(t, work, db, read(t, dir, db))
 	succeeds(t, "snapshot", "restore", backup, "--data-dir="+dir, "--force")

@@ -19,6 +19,7 @@ import (
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/cmd"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -27,10 +28,10 @@ import (
 )
 
 const (
-	db      = sqlite.FileName
+	db      = layout.Database
 	wal     = db + "-wal"
 	shm     = db + "-shm"
-	journal = sqlite.JournalName
+	journal = layout.Journal
 
 	clusterID = 0x1234
 )

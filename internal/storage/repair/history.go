@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -42,8 +43,8 @@ type beforeRaise struct {
 	revision int64
 }
 
-func (b beforeRaise) State() snapshot.State {
-	return snapshot.State{Revision: b.revision, Compacted: b.revision}
+func (b beforeRaise) State() mvcc.State {
+	return mvcc.State{Revision: b.revision, Compacted: b.revision}
 }
 
 // replaceHistory keeps the old history with the original files, since it may have the only copy of lost writes.

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	workName     = sqlitefile.RepairDir
+	workName     = layout.Repair
 	originalName = layout.BeforeRepair // and the time
 	partial      = ".partial"          // after originalName, while the directory may still be discarded
 	reportName   = "report.txt"
@@ -151,7 +151,7 @@ func (r *repair) prepare() error {
 		if err := os.Rename(original+partial, original); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		r.from = filepath.Join(original, sqlite.FileName)
+		r.from = filepath.Join(original, layout.Database)
 		if err := r.resumeBump(original); err != nil {
 			return err
 		}
@@ -183,7 +183,7 @@ func (r *repair) prepare() error {
 // resumeBump repeats the --bump-revision of the interrupted run, which the advice to run it
 // again does not mention.
 func (r *repair) resumeBump(original string) error {
-	marker, err := os.ReadFile(filepath.Join(r.Dir, sqlite.FileName))
+	marker, err := os.ReadFile(filepath.Join(r.Dir, layout.Database))
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (r *repair) link(dir string) error {
 // WAL and journal, nor the new one with them. So a marker takes its place while they are
 // removed. A server refuses the marker, and the next repair begins again from the originals.
 func (r *repair) install(built string) error {
-	path, marker := filepath.Join(r.Dir, sqlite.FileName), filepath.Join(r.work, "marker")
+	path, marker := filepath.Join(r.Dir, layout.Database), filepath.Join(r.work, "marker")
 	sync := func() error { return durable.Sync(r.Dir) }
 	steps := []func() error{func() error { return r.owner.adopt(built) }}
 	if r.report.Original == "" {

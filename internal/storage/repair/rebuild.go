@@ -21,6 +21,7 @@ import (
 
 	codes "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -53,7 +54,7 @@ func (r *repair) rebuild(ctx context.Context, from, to string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, b.in.Close()) }()
-	if err := b.survey(ctx, filepath.Join(from, sqlite.FileName)); err != nil {
+	if err := b.survey(ctx, filepath.Join(from, layout.Database)); err != nil {
 		return err
 	}
 	if err := r.raise(); err != nil {
@@ -69,7 +70,7 @@ func (r *repair) rebuild(ctx context.Context, from, to string) (err error) {
 	if err := im.Finish(b.head); err != nil {
 		return err
 	}
-	return r.copyOtherTables(ctx, filepath.Join(from, sqlite.FileName), filepath.Join(to, sqlite.FileName))
+	return r.copyOtherTables(ctx, filepath.Join(from, layout.Database), filepath.Join(to, layout.Database))
 }
 
 // survey finds out what is lost. It fails if records are missing in the middle: they may
@@ -124,7 +125,7 @@ func (b *rebuilder) survey(ctx context.Context, path string) error {
 // readJournal takes the batches that follow head, the end of the database at path.
 func (b *rebuilder) readJournal(path string, head eventlog.Head) error {
 	var j sqlitefile.Journal
-	if file, err := os.ReadFile(filepath.Join(filepath.Dir(b.from), sqlite.JournalName)); err == nil {
+	if file, err := os.ReadFile(filepath.Join(filepath.Dir(b.from), layout.Journal)); err == nil {
 		j = sqlitefile.ParseJournal(file, head.Position)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -18,11 +18,12 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -45,7 +46,7 @@ type Options struct {
 }
 
 // Dir returns the path of data if it is a data directory, the only kind that Run can repair.
-func Dir(data datastore.Offline) (path string, ok bool) {
+func Dir(data driver.Offline) (path string, ok bool) {
 	dir, ok := data.(datadir.Place)
 	return string(dir), ok
 }
@@ -63,7 +64,7 @@ type repair struct {
 // Run repairs a data directory. After an error the data is unchanged, unless the error says
 // that the repair must be run again.
 func Run(ctx context.Context, opt Options) (*Report, error) {
-	r := &repair{Options: opt, from: filepath.Join(opt.Dir, sqlite.FileName), work: filepath.Join(opt.Dir, workName)}
+	r := &repair{Options: opt, from: filepath.Join(opt.Dir, layout.Database), work: filepath.Join(opt.Dir, workName)}
 	if r.Progress == nil {
 		r.Progress = func(string) {}
 	}
@@ -87,7 +88,7 @@ func Run(ctx context.Context, opt Options) (*Report, error) {
 }
 
 func (r *repair) command() string {
-	return remedy.RepairCommand(filepath.Join(r.Dir, sqlite.FileName))
+	return remedy.RepairCommand(filepath.Join(r.Dir, layout.Database))
 }
 
 func (r *repair) restoreAdvice() string {
@@ -138,7 +139,7 @@ func (r *repair) run(ctx context.Context) (err error) {
 	if history != nil {
 		defer history.Close()
 	}
-	if err := r.install(filepath.Join(built, sqlite.FileName)); err != nil || history == nil {
+	if err := r.install(filepath.Join(built, layout.Database)); err != nil || history == nil {
 		return err
 	}
 	if err := r.replaceHistory(ctx, history); err != nil {
@@ -212,7 +213,7 @@ For that, or if no node is undamaged, stop this node and repair a copy of its da
     mkdir -m 700 %[2]s && cp -a %[1]s/%[3]s* %[2]s && %[4]s
 If this node is ahead, or no node is undamaged, start keelson with --data-dir=%[2]s, as the owner of that directory, and without --join, --cluster-size and the --initial-cluster flags. Point any --wal-dir at an empty directory. It begins a new cluster, without the history and without the last writes if only the Raft log has them.
 Make these settings permanent, and never start this or another old node with its data again: it would serve the old data`,
-		shellquote.Word(r.Dir), shellquote.Word(alone), sqlite.FileName, remedy.BumpCommand(filepath.Join(alone, sqlite.FileName)))
+		shellquote.Word(r.Dir), shellquote.Word(alone), layout.Database, remedy.BumpCommand(filepath.Join(alone, layout.Database)))
 }
 
 // raise decides on the new revision: above all that clients can have seen, if anything is or

@@ -15,11 +15,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/format/clusterid"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -177,7 +177,7 @@ func TestKilled(t *testing.T) {
 func TestKeepsOwnerNameAndHistory(t *testing.T) {
 	dir := stopped(t)
 	flip(t, dir, db, mark(4), 100, garbage...)
-	others := map[string]string{sqlite.NameFile: "0123456789abcdef\n", "history/segment": "old versions"}
+	others := map[string]string{layout.BackupID: "0123456789abcdef\n", "history/segment": "old versions"}
 	testaid.Must(t, os.Mkdir(filepath.Join(dir, "history"), 0o700))
 	for name, text := range others {
 		write(t, dir, name, []byte(text))

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/check"
 	"github.com/keelson-io/keelson/pkg/datadir"
@@ -159,7 +160,7 @@ func (w *wal) copy(s span, dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	db, err := os.OpenFile(filepath.Join(dir, sqlite.FileName), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	db, err := os.OpenFile(filepath.Join(dir, layout.Database), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"io"
 	"os"
-
-	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 const (
@@ -23,20 +21,9 @@ const (
 	// without --lazy-sync then refuse the database, instead of reusing revisions.
 	LazyVersion = 50
 
-	// RepairDir is where a repair keeps its copies of the database while it runs.
-	RepairDir = layout.Repair
-
 	// Repairing begins the file that takes the database's place while a repair installs its
 	// result. The name of the directory with the original files follows.
 	Repairing = "keelson repair was interrupted. Run it again. The original files are in "
-)
-
-// The names of files in a data directory.
-const (
-	DatabaseName = layout.Database
-	BackupIDName = layout.BackupID
-	JournalName  = layout.Journal
-	LazyName     = layout.Lazy
 )
 
 // The header of the database. It has no checksum.

@@ -9,6 +9,8 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
 // The layout of the write-ahead log; see the package comment.
@@ -127,7 +129,7 @@ type Index struct {
 func ReadIndex(path string) (Index, error) {
 	x, err := readSHM(path)
 	if err == nil {
-		x.receipt, err = readReceipt(filepath.Join(filepath.Dir(path), JournalName))
+		x.receipt, err = readReceipt(filepath.Join(filepath.Dir(path), layout.Journal))
 	}
 	return x, err
 }

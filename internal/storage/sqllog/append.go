@@ -37,7 +37,7 @@ type Append struct {
 	Records     []eventlog.Record
 	Rows        []eventlog.Row // of Records; the first has the batch id
 	Bytes       int64          // counted against the quota
-	Hold        *Hold          // of the rebase, or of the turn that the append commits; nil for a plain append
+	Hold        *pace.Hold     // of the rebase, or of the turn that the append commits; nil for a plain append
 	Staged      []int64        // nil, or for each row the number of its staged value, or 0
 	Rebase      *Rebase        // nil if the head must be Base
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -201,12 +202,12 @@ type Writer interface {
 	Append(ctx context.Context, a *Append) (total int64, err error)
 	// Stage begins the transaction of a turn without a lock, and sends the first h.Staged values, as many
 	// as the database can take. They last until the turn ends.
-	Stage(ctx context.Context, h *Hold, values [][]byte) error
+	Stage(ctx context.Context, h *pace.Hold, values [][]byte) error
 	// BeginTurn begins a transaction unless Stage has, queues for the lock on the head, and then is Tail,
 	// in one round trip if possible. An Append with h commits the transaction.
-	BeginTurn(ctx context.Context, h *Hold, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
+	BeginTurn(ctx context.Context, h *pace.Hold, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
 	// AbortTurn ends every turn that has not led to a commit. It rolls back, or else discards the connection.
-	AbortTurn(ctx context.Context, h *Hold)
+	AbortTurn(ctx context.Context, h *pace.Hold)
 	// Exclusively is Transaction for an fn that locks the head. Its client may be silent for only MaxSilence.
 	Exclusively(ctx context.Context, fn func() error) error
 	// RaiseGuard raises the guard durably. It returns the new one, or 0 if it is not known.

@@ -20,12 +20,12 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -301,7 +301,7 @@ func TestFirstStarts(t *testing.T) {
 func sharedServer(t *testing.T, name string) *database {
 	t.Helper()
 	d, err := databases[name]()
-	if errors.Is(err, servertest.ErrNotInstalled) {
+	if errors.Is(err, launch.ErrNotInstalled) {
 		tier.NoDatabase(t, err)
 	}
 	testaid.Must(t, err)

@@ -338,7 +338,7 @@ func (r *modelRun) checkNewServer() {
 	}
 	for _, v := range m.appended {
 		if _, purged := live[purgePrefix+string(v.Key)]; purged && v.Kind == eventlog.KindPut {
-			v.Value = []byte(archive.PurgedValue)
+			v.Value = []byte(pack.PurgedValue)
 		}
 		note(want, &v)
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -43,7 +44,7 @@ func (p Pipeline) SendRebased(ctx context.Context, batch *eventlog.Batch, terms 
 			return errNotRebased
 		}
 		l.pace.Rest(ctx)
-		a.Hold, a.Pipelined = &Hold{Began: time.Now(), Sent: a.Bytes}, true
+		a.Hold, a.Pipelined = &pace.Hold{Began: time.Now(), Sent: a.Bytes}, true
 		total, err := l.send(ctx, a)
 		l.noteHold(a.Hold, err)
 		if err != nil {

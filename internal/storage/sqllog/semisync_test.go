@@ -12,6 +12,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -22,7 +23,7 @@ import (
 // TestSemiSync: a batch that no replica has, as after crash recovery, is not shown to readers.
 func TestSemiSync(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=86400000")
 	d := administer(t, "mysql", s.DSN(""))
 	d.open = func(url string, logger *logrus.Entry) (eventlog.Log, error) {
@@ -45,7 +46,7 @@ func TestSemiSync(t *testing.T) {
 // if a shutdown has ended its wait.
 func TestSemiSyncEndsEarly(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=1")
 	d := administer(t, "mysql", s.DSN(""))
 	d.open = func(url string, logger *logrus.Entry) (eventlog.Log, error) {
@@ -76,7 +77,7 @@ func TestSemiSyncEndsEarly(t *testing.T) {
 // the one with the commit still runs.
 func TestSemiSyncAfterProxyMoved(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog", "plugin-load-add=semisync_source.so", "rpl-semi-sync-source-timeout=1")
 	other := mytest.ForTest(t)
 	administer(t, "mysql", other.DSN("")).exec(t, "CREATE DATABASE d")
@@ -103,7 +104,7 @@ func TestSemiSyncAfterProxyMoved(t *testing.T) {
 // TestSemiSyncInstalledLater: a connection that is older than the plugin notices it.
 func TestSemiSyncInstalledLater(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t, "log-bin=binlog")
 	d := administer(t, "mysql", s.DSN(""))
 	d.open = func(url string, logger *logrus.Entry) (eventlog.Log, error) {

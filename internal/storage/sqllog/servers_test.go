@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
@@ -50,13 +51,13 @@ func TestOldServers(t *testing.T) {
 		}
 	}
 	t.Run("postgres", func(t *testing.T) {
-		t.Setenv(pgtest.BinEnv, programsIn(t, "KEELSON_OLD_POSTGRES_BIN"))
+		t.Setenv(launch.PostgresBinEnv, programsIn(t, "KEELSON_OLD_POSTGRES_BIN"))
 		s := pgtest.ForTest(t)
 		_, err := postgres.Open(t.Context(), postgres.Options{URL: s.URL("postgres"), Timeout: time.Minute})
 		check(t, administer(t, "pgx", s.URL("postgres")), err, "PostgreSQL 13")
 	})
 	t.Run("mysql", func(t *testing.T) {
-		t.Setenv(mytest.BinEnv, programsIn(t, "KEELSON_OLD_MYSQL_BIN"))
+		t.Setenv(launch.MySQLBinEnv, programsIn(t, "KEELSON_OLD_MYSQL_BIN"))
 		s := mytest.ForTest(t)
 		_, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("keelson"), Timeout: time.Minute})
 		check(t, administer(t, "mysql", s.DSN("")), err, "MySQL 8.0")
@@ -66,7 +67,7 @@ func TestOldServers(t *testing.T) {
 // TestGroupReplication: a primary that cannot reach its group answers no read.
 func TestGroupReplication(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	seed := "127.0.0.1:" + servertest.FreePort(t)
 	join := func(id, address, bootstrap string) (*mytest.Server, database) {
 		s := mytest.ForTest(t, "server-id="+id, "bind-address=127.0.0.1", "port="+servertest.FreePort(t), "report-host=127.0.0.1",
@@ -104,7 +105,7 @@ func TestGroupReplication(t *testing.T) {
 // plugin. The check needs no global privilege.
 func TestMemberOutsideGroup(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t, "server-id=1", "gtid-mode=ON", "enforce-gtid-consistency=ON", "plugin-load-add=group_replication.so",
 		"group-replication-start-on-boot=OFF", "group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa",
 		"group-replication-local-address=127.0.0.1:"+servertest.FreePort(t), "group-replication-bootstrap-group=ON")
@@ -150,7 +151,7 @@ func TestMemberOutsideGroup(t *testing.T) {
 // TestReadOnlySchema: MySQL's READ ONLY database refuses writes for certain, and fails Head.
 func TestReadOnlySchema(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t)
 	log, err := mysql.Open(t.Context(), mysql.Options{URL: s.URL("d"), Timeout: 20 * time.Second, Logger: sharedtest.Quiet()})
 	testaid.Must(t, err)
@@ -172,7 +173,7 @@ func TestReadOnlySchema(t *testing.T) {
 // TestRedoLog: MySQL without a redo log is refused until the advice is followed.
 func TestRedoLog(t *testing.T) {
 	tier.Scheduled(t, "servers")
-	programsIn(t, mytest.BinEnv)
+	programsIn(t, launch.MySQLBinEnv)
 	s := mytest.ForTest(t)
 	d := administer(t, "mysql", s.DSN(""))
 	d.exec(t, "ALTER INSTANCE DISABLE INNODB REDO_LOG")

@@ -58,7 +58,7 @@ func (l *Log) keepForStaging(a *Append) {
 }
 
 // stage sends the values that were kept, and returns their numbers, from 1.
-func (l *Log) stage(ctx context.Context, c Conn, h *Hold) (map[string]int, error) {
+func (l *Log) stage(ctx context.Context, c Conn, h *pace.Hold) (map[string]int, error) {
 	u := l.unsent.Swap(nil)
 	if u == nil || time.Since(u.at) > l.Timeout { // their requests have probably gone
 		return nil, nil

@@ -30,11 +30,8 @@ const (
 // takes more connections or the head's lock.
 var errNoTurn = fmt.Errorf("%w: the turn was given up", eventlog.ErrStale)
 
-// Hold is a turn or a rebase, during which the database may wait for this instance.
-type Hold = pace.Hold
-
 // noteHold records a hold that has ended with err.
-func (l *Log) noteHold(h *Hold, err error) {
+func (l *Log) noteHold(h *pace.Hold, err error) {
 	l.pace.Held(h, err != nil && !IsFinal(err, eventlog.ErrRejected) || errors.Is(err, eventlog.ErrUnknown))
 }
 
@@ -44,7 +41,7 @@ type turn struct {
 	build     func([]eventlog.Batch) (*eventlog.Batch, error)
 	pipelined bool
 
-	hold   *Hold
+	hold   *pace.Hold
 	staged map[string]int // the result of stage
 
 	past        sharedlog.Past // when the turn began
@@ -126,7 +123,7 @@ func (l *Log) runTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 
 // prepareTurn makes the transfers that would take too long under the lock. On a healthy link there are none.
 func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
-	t.hold, t.past = &Hold{Silence: TurnSilence}, l.tip()
+	t.hold, t.past = &pace.Hold{Silence: TurnSilence}, l.tip()
 	t.missed, t.head = nil, t.past.Seen
 	wasCut := l.pace.Now().WasCut // if a download was the cause, this one measures it
 	if wasCut {

@@ -4,18 +4,18 @@ package memsource
 import (
 	"context"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // Source has the state Summary and the records Log.
 type Source struct {
-	Summary snapshot.State
+	Summary mvcc.State
 	Log     []eventlog.Record
 }
 
 // State implements snapshot.Source.
-func (s *Source) State() snapshot.State { return s.Summary }
+func (s *Source) State() mvcc.State { return s.Summary }
 
 // Close implements snapshot.Source.
 func (s *Source) Close() error { return nil }

@@ -17,9 +17,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
-// DefaultTimeout is the default of Options.Timeout.
-const DefaultTimeout = sqllog.DefaultTimeout
-
 // Options are the options of Open.
 type Options struct {
 	// URL is a mysql:// URL: see docs/mysql.md.

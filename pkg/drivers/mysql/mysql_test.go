@@ -13,10 +13,10 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/testaid/launch"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("rapid.checks", "25")
 	}
 	sharedtest.Main(m, func() (func() error, error) {
-		if server, absent = mytest.New(); errors.Is(absent, servertest.ErrNotInstalled) {
+		if server, absent = mytest.New(); errors.Is(absent, launch.ErrNotInstalled) {
 			return nil, nil
 		}
 		return server.Close, absent

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 // Concurrent DDL through different nodes can deadlock a Galera Cluster's appliers, which stops
@@ -19,7 +21,7 @@ const (
 	renewLock  = "UPDATE keelson_version SET version = ? WHERE id = 2 AND version IN (?, ?)"
 	deleteLock = "DELETE FROM keelson_version WHERE id = 2 AND version = ?"
 
-	schemaLockExpiry = 2 * DefaultTimeout
+	schemaLockExpiry = 2 * sqllog.DefaultTimeout
 	schemaLockPoll   = 100 * time.Millisecond
 )
 

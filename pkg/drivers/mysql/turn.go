@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -71,7 +72,7 @@ func (c conn) execTogether(ctx context.Context, statements ...string) error {
 }
 
 func (c conn) Exclusively(ctx context.Context, fn func() error) error {
-	h := &sqllog.Hold{Silence: sqllog.MaxSilence}
+	h := &pace.Hold{Silence: sqllog.MaxSilence}
 	err := c.execTogether(ctx, c.beginHold(ctx, h)...)
 	if err == nil {
 		c.l.holding.Store(true)
@@ -91,7 +92,7 @@ func (c conn) Exclusively(ctx context.Context, fn func() error) error {
 func stagedVariable(n int64) string { return "@keelson_staged_" + strconv.FormatInt(n, 10) }
 
 // Stage begins the transaction first, so that a proxy keeps the session.
-func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error {
+func (c conn) Stage(ctx context.Context, h *pace.Hold, values [][]byte) error {
 	var assignments []string
 	var args []any
 	left := c.maxPacket() - statementOverhead
@@ -113,7 +114,7 @@ func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error 
 }
 
 // beginHold returns the statements that lock the head.
-func (c conn) beginHold(ctx context.Context, h *sqllog.Hold) (statements []string) {
+func (c conn) beginHold(ctx context.Context, h *pace.Hold) (statements []string) {
 	if h.Staged == 0 {
 		statements = append(statements, "START TRANSACTION")
 	}
@@ -124,7 +125,7 @@ func (c conn) beginHold(ctx context.Context, h *sqllog.Hold) (statements []strin
 	return statements
 }
 
-func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
 	defer c.l.holding.Store(true)
 	begin := c.beginHold(ctx, h)
 	if c.pipelines() && t.After == t.Past.Given.Position { // else the first seq must be looked up under the lock
@@ -138,7 +139,7 @@ func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery)
 }
 
 // restoreSession undoes the settings of h, and frees its staged values.
-func restoreSession(h *sqllog.Hold) string {
+func restoreSession(h *pace.Hold) string {
 	assignments := []string{restoreSilence(), assignLockWait(lockWait)}
 	for i := range int64(h.Staged) {
 		assignments = append(assignments, stagedVariable(i+1)+" = NULL")
@@ -147,7 +148,7 @@ func restoreSession(h *sqllog.Hold) string {
 }
 
 // endHold ends the transaction of h with COMMIT or ROLLBACK.
-func (c conn) endHold(ctx context.Context, h *sqllog.Hold, end string) error {
+func (c conn) endHold(ctx context.Context, h *pace.Hold, end string) error {
 	if c.pipelines() {
 		return c.unmarkAnd(ctx, h, restoreSession(h)+"; "+end)
 	}
@@ -159,7 +160,7 @@ func (c conn) endHold(ctx context.Context, h *sqllog.Hold, end string) error {
 }
 
 // unmarkAnd runs the last statements of h. They all have arrived when the first one runs.
-func (c conn) unmarkAnd(ctx context.Context, h *sqllog.Hold, statements string, args ...any) error {
+func (c conn) unmarkAnd(ctx context.Context, h *pace.Hold, statements string, args ...any) error {
 	defer c.l.holding.Store(false)
 	rows, err := c.my.QueryContext(ctx, unmarkHolder+"; "+statements, args...)
 	if err != nil {
@@ -176,7 +177,7 @@ func (c conn) unmarkAnd(ctx context.Context, h *sqllog.Hold, statements string, 
 	return cmp.Or(rows.Err(), ctx.Err()) // a result that was cut short must not pass for a commit
 }
 
-func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
+func (c conn) AbortTurn(ctx context.Context, h *pace.Hold) {
 	if c.endHold(ctx, h, "ROLLBACK") != nil {
 		_ = c.my.Raw(func(any) error { return driver.ErrBadConn })
 	}

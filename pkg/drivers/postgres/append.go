@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -125,7 +126,7 @@ func (c conn) abortAppend(ctx context.Context, a *sqllog.Append) {
 		stop()
 		s.flush, a.Flush = nil, nil
 	}
-	c.AbortTurn(ctx, cmp.Or(a.Hold, new(sqllog.Hold)))
+	c.AbortTurn(ctx, cmp.Or(a.Hold, new(pace.Hold)))
 }
 
 func (c conn) Insert(ctx context.Context, a *sqllog.Append) error {

@@ -19,9 +19,6 @@ import (
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
-// DefaultTimeout is the default of Options.Timeout.
-const DefaultTimeout = sqllog.DefaultTimeout
-
 // Options are the options of Open.
 type Options struct {
 	// URL is a postgres:// URL. It takes the parameters of libpq, those of pgx's pool

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
@@ -47,7 +48,7 @@ func (c conn) Exclusively(ctx context.Context, fn func() error) error {
 	return pgx.BeginTxFunc(ctx, c.pg, begin, func(pgx.Tx) error { return fn() })
 }
 
-func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error {
+func (c conn) Stage(ctx context.Context, h *pace.Hold, values [][]byte) error {
 	if len(values) == 0 {
 		return nil
 	}
@@ -58,7 +59,7 @@ func (c conn) Stage(ctx context.Context, h *sqllog.Hold, values [][]byte) error 
 	return c.Exec(ctx, stageValues, values)
 }
 
-func (c conn) BeginTurn(ctx context.Context, h *sqllog.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
 	var steps []step
 	if h.Staged == 0 {
 		steps = append(steps, step{sql: beginTurn})
@@ -83,7 +84,7 @@ func (p pipelined) Each(ctx context.Context, query string, args, dest []any, fn 
 }
 
 // AbortTurn may fail: the pool closes a connection that is in a transaction.
-func (c conn) AbortTurn(ctx context.Context, h *sqllog.Hold) {
+func (c conn) AbortTurn(ctx context.Context, h *pace.Hold) {
 	if checkIdle(c.pg) == nil {
 		return
 	}

@@ -5,18 +5,19 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Status answers a server's questions about a log besides its data. Logs embed it.
 // NewStatus creates one.
 type Status struct {
-	answers *Answers    // set by Poll
-	leading atomic.Bool // set by Lead
+	answers *driver.Health // set by Poll
+	leading atomic.Bool    // set by Lead
 }
 
 // NewStatus returns the Status for a database that answers.
-func NewStatus() *Status { return &Status{answers: NewAnswers()} }
+func NewStatus() *Status { return &Status{answers: driver.NewHealth()} }
 
 // Answers reports whether the database answers, and returns a channel that is closed when
 // it stops answering.

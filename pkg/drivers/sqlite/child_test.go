@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -325,7 +326,7 @@ func childFull(dir string, size uint64) error {
 
 // childLocked reports whether another process holds SQLite's SHARED lock on the database.
 func childLocked(dir string) error {
-	f, err := os.Open(filepath.Join(dir, sqlite.FileName))
+	f, err := os.Open(filepath.Join(dir, layout.Database))
 	if err != nil {
 		return err
 	}

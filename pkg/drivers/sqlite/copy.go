@@ -259,7 +259,7 @@ func (c *Copy) thaw() error {
 func (c *Copy) Rest(ctx context.Context, fn func(first int64, content []byte) error) (int64, error) {
 	// The pages are first copied to a file of their own, so that no writer waits for
 	// their receiver.
-	aside, err := os.CreateTemp(filepath.Dir(c.log.path), FileName+asideSuffix)
+	aside, err := os.CreateTemp(filepath.Dir(c.log.path), layout.Database+asideSuffix)
 	if err != nil {
 		return 0, err
 	}

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -183,7 +184,7 @@ func TestCopyOfDamage(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		path := filepath.Join(dir, FileName)
+		path := filepath.Join(dir, layout.Database)
 		data, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -293,7 +294,7 @@ func TestIntegrityInterrupted(t *testing.T) {
 // with the pages that it copied aside.
 func TestCopyLeftovers(t *testing.T) {
 	dir := t.TempDir()
-	left := filepath.Join(dir, FileName+".copy-1")
+	left := filepath.Join(dir, layout.Database+".copy-1")
 	if err := os.WriteFile(left, []byte("pages"), 0o600); err != nil {
 		t.Fatal(err)
 	}

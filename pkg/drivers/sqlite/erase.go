@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
@@ -55,7 +56,7 @@ func (l *Log) erase(ctx context.Context) error {
 	if err := l.emptyWAL(ctx); err != nil {
 		return err
 	}
-	return errors.Join(l.eraseJournal(), l.eraseSpill(), removeDatabase(l.path+partSuffix), os.RemoveAll(filepath.Join(filepath.Dir(l.path), sqlitefile.RepairDir)))
+	return errors.Join(l.eraseJournal(), l.eraseSpill(), removeDatabase(l.path+partSuffix), os.RemoveAll(filepath.Join(filepath.Dir(l.path), layout.Repair)))
 }
 
 // emptyWAL copies the WAL to the database and truncates it.

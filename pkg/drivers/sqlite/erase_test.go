@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/defrag"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -93,7 +94,7 @@ func TestDefragmentErases(t *testing.T) {
 			}
 			succeeds(t, l.writer.exec("DROP TABLE IF EXISTS cluster")) // added again, it takes over a page of the log
 			succeeds(t, l.SetClusterID(t.Context(), 7))
-			repairing := filepath.Join(dir, sqlitefile.RepairDir)
+			repairing := filepath.Join(dir, layout.Repair)
 			succeeds(t, os.Mkdir(repairing, 0o700))
 			succeeds(t, os.WriteFile(l.path+partSuffix, []byte(secret), 0o600))
 			succeeds(t, os.WriteFile(l.path+journalSuffix, []byte(secret), 0o600))

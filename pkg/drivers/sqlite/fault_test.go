@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -530,12 +531,12 @@ func likeDamage(err error, dir string, state *faultvfs.State) error {
 	if _, scanErr := fmt.Sscanf(err.Error()[at:], ", at offset %d, is damaged", &offset); scanErr != nil {
 		return err
 	}
-	wal, readErr := os.ReadFile(filepath.Join(dir, sqlite.FileName+"-wal"))
+	wal, readErr := os.ReadFile(filepath.Join(dir, layout.Database+"-wal"))
 	if readErr != nil {
 		return errors.Join(err, readErr)
 	}
 	const frameSize = 24 + 4096
-	for _, meant := range state.Meant(sqlite.FileName + "-wal") {
+	for _, meant := range state.Meant(layout.Database + "-wal") {
 		n := 0
 		for i := offset; i < min(offset+frameSize, len(wal), len(meant)); i++ {
 			if wal[i] != meant[i] {

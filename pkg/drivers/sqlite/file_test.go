@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -48,7 +49,7 @@ func TestForeign(t *testing.T) {
 	if err := fill(t, made, 100, 100).log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	own, err := os.ReadFile(filepath.Join(made, sqlite.FileName))
+	own, err := os.ReadFile(filepath.Join(made, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +76,7 @@ func TestForeign(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			path := filepath.Join(dir, sqlite.FileName)
+			path := filepath.Join(dir, layout.Database)
 			if err := os.WriteFile(path, c.content, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -96,7 +97,7 @@ func TestForeign(t *testing.T) {
 
 func TestWALWithoutDatabase(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, sqlite.FileName+"-wal"), make([]byte, 5000), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, layout.Database+"-wal"), make([]byte, 5000), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := quiet(dir); !errors.Is(err, eventlog.ErrCorrupt) {
@@ -121,7 +122,7 @@ func TestUnusableDirectory(t *testing.T) {
 func TestLeftOver(t *testing.T) {
 	dir := t.TempDir()
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := os.WriteFile(filepath.Join(dir, sqlite.FileName+".new"+suffix), []byte("half"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, layout.Database+".new"+suffix), []byte("half"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -145,7 +146,7 @@ func TestDamage(t *testing.T) {
 	if err := f.log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dir, sqlite.FileName)
+	path := filepath.Join(dir, layout.Database)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -200,7 +201,7 @@ func TestDamagedHeader(t *testing.T) {
 	if err := filled.log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dir, sqlite.FileName)
+	path := filepath.Join(dir, layout.Database)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

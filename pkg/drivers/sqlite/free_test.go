@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -33,7 +34,7 @@ func TestVerifyFree(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dir, FileName)
+	path := filepath.Join(dir, layout.Database)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

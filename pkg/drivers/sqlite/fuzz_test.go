@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -56,11 +57,11 @@ func FuzzOpen(f *testing.F) {
 			damaged[i] = damaged[i][:len(damaged[i])-int(cut)]
 		}
 		for i, suffix := range []string{"", "-wal"} {
-			if err := os.WriteFile(filepath.Join(dir, sqlite.FileName+suffix), damaged[i], 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, layout.Database+suffix), damaged[i], 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		_ = os.Remove(filepath.Join(dir, sqlite.FileName+"-shm"))
+		_ = os.Remove(filepath.Join(dir, layout.Database+"-shm"))
 		n, err := readFuzzed(dir, perBatch, size)
 		switch {
 		case err != nil:
@@ -96,7 +97,7 @@ func fuzzFiles(tb testing.TB, checkpointed, batches, perBatch, size int) [2][]by
 	var files [2][]byte
 	for i, suffix := range []string{"", "-wal"} {
 		var err error
-		if files[i], err = os.ReadFile(filepath.Join(dir, sqlite.FileName+suffix)); err != nil || len(files[i]) == 0 {
+		if files[i], err = os.ReadFile(filepath.Join(dir, layout.Database+suffix)); err != nil || len(files[i]) == 0 {
 			tb.Fatalf("%s: %d bytes, %v", suffix, len(files[i]), err)
 		}
 	}

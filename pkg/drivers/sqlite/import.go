@@ -10,15 +10,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
-
-// NameFile, beside the database, has the name of the data. The names of backups contain
-// it, so that other data does not take them for its own. An import removes the file
-// before anything else.
-const NameFile = sqlitefile.BackupIDName
 
 // ImportOptions are the options of NewImporter.
 type ImportOptions struct {
@@ -72,7 +66,7 @@ func NewImporter(opt ImportOptions) (*Importer, error) {
 	if err != nil {
 		return nil, err
 	}
-	im := &Importer{opt: opt, path: filepath.Join(dir, FileName)}
+	im := &Importer{opt: opt, path: filepath.Join(dir, layout.Database)}
 	for d := dir; absent(d); d = filepath.Dir(d) {
 		im.made = append(im.made, d)
 	}
@@ -96,7 +90,7 @@ func absent(path string) bool {
 // CheckImport returns the errors of NewImporter that can be found without changing
 // anything.
 func CheckImport(opt ImportOptions) error {
-	im := &Importer{opt: opt, path: filepath.Join(opt.Dir, FileName)}
+	im := &Importer{opt: opt, path: filepath.Join(opt.Dir, layout.Database)}
 	err := checkLock(im.path + ".lock")
 	if err == nil {
 		_, err = im.mayBegin()
@@ -271,10 +265,10 @@ func (im *Importer) install() error {
 		)
 	}
 	if im.opt.Name != "" { // when the old database is gone, and before the new one can be opened
-		steps = append(steps, func() error { return durable.Write(filepath.Join(dir, NameFile), []byte(im.opt.Name+"\n")) })
+		steps = append(steps, func() error { return durable.Write(filepath.Join(dir, layout.BackupID), []byte(im.opt.Name+"\n")) })
 	}
 	steps = append(steps,
-		func() error { return os.RemoveAll(filepath.Join(dir, sqlitefile.RepairDir)) }, // copies of the old data
+		func() error { return os.RemoveAll(filepath.Join(dir, layout.Repair)) }, // copies of the old data
 		func() error { return os.Rename(im.path+partSuffix, im.path) },
 		func() error { return durable.Sync(dir) },
 	)

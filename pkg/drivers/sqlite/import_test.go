@@ -13,6 +13,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -126,11 +127,11 @@ func TestImportCutOff(t *testing.T) {
 		dir := t.TempDir()
 		l := mustOpen(t, dir)
 		appendPuts(t, l, 5, 10)
-		wal, err := os.ReadFile(filepath.Join(dir, FileName+"-wal"))
+		wal, err := os.ReadFile(filepath.Join(dir, layout.Database+"-wal"))
 		if err != nil || len(wal) == 0 {
 			t.Fatalf("%d bytes of WAL, %v", len(wal), err)
 		}
-		database, err := os.ReadFile(filepath.Join(dir, FileName))
+		database, err := os.ReadFile(filepath.Join(dir, layout.Database))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +139,7 @@ func TestImportCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		// These are the files that a killed process leaves.
-		for name, data := range map[string][]byte{FileName: database, FileName + "-wal": wal, NameFile: []byte("0123456789abcdef\n")} {
+		for name, data := range map[string][]byte{layout.Database: database, layout.Database + "-wal": wal, layout.BackupID: []byte("0123456789abcdef\n")} {
 			if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -172,7 +173,7 @@ func TestImportCutOff(t *testing.T) {
 			t.Fatalf("before step %d: head %+v, value %q", step, head, value)
 		}
 		outcomes = append(outcomes, outcome)
-		if _, err := os.Stat(filepath.Join(dir, NameFile)); outcome != "before" && !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(dir, layout.BackupID)); outcome != "before" && !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("before step %d: the new data has the name of the old: %v", step, err)
 		}
 		if outcome != "before" && step > 4 && replaced == 0 {
@@ -249,7 +250,7 @@ func TestCheckImport(t *testing.T) {
 	}
 	check(false, ErrExists)
 	check(true, nil)
-	if dir = filepath.Join(dir, FileName, "c"); CheckImport(ImportOptions{Dir: dir}) == nil {
+	if dir = filepath.Join(dir, layout.Database, "c"); CheckImport(ImportOptions{Dir: dir}) == nil {
 		t.Error("a place below a file is taken")
 	}
 }
@@ -260,12 +261,12 @@ func TestImportLeftovers(t *testing.T) {
 		func(dir string) error { return importPuts(ImportOptions{Dir: dir}, 1, "v", (*Importer).Finish) },
 		func(dir string) error { _, _, err := loaded(dir); return err },
 		func(dir string) error { // the import was to replace a database
-			old := filepath.Join(t.TempDir(), FileName)
-			return errors.Join(create(old), os.Rename(old, filepath.Join(dir, FileName)), openAndClose(t, dir, nil))
+			old := filepath.Join(t.TempDir(), layout.Database)
+			return errors.Join(create(old), os.Rename(old, filepath.Join(dir, layout.Database)), openAndClose(t, dir, nil))
 		},
 	} {
 		dir := t.TempDir()
-		for _, name := range []string{FileName + partSuffix, FileName + partSuffix + "-wal"} {
+		for _, name := range []string{layout.Database + partSuffix, layout.Database + partSuffix + "-wal"} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte("half"), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -76,7 +77,7 @@ func TestImportThenVacuum(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	info, err := os.Stat(filepath.Join(dir, FileName))
+	info, err := os.Stat(filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}

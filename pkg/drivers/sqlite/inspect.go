@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -40,7 +41,7 @@ func Inspect(dir string) (*Inspector, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := &Inspector{path: filepath.Join(dir, FileName)}
+	in := &Inspector{path: filepath.Join(dir, layout.Database)}
 	if _, err := os.Stat(in.path); err != nil {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func (in *Inspector) open() error {
 	}
 	// Until it is rolled back, which needs a write, the database is inconsistent but not damaged.
 	if info, err := os.Stat(in.path + "-journal"); err == nil && info.Size() > 0 {
-		return fmt.Errorf("another program has left an unfinished transaction in %s-journal: start and stop keelson once to roll it back, and do not delete that file", FileName)
+		return fmt.Errorf("another program has left an unfinished transaction in %s-journal: start and stop keelson once to roll it back, and do not delete that file", layout.Database)
 	}
 	if err := checkFile(in.path); err != nil {
 		return err

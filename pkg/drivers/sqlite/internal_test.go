@@ -17,6 +17,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -159,7 +160,7 @@ func TestCheckpointed(t *testing.T) {
 		}
 		defer l.Close()
 		appendPuts(t, l, 10, 1000)
-		reader, err := openMode("ro", filepath.Join(dir, FileName)) // belongs to another program
+		reader, err := openMode("ro", filepath.Join(dir, layout.Database)) // belongs to another program
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -267,7 +268,7 @@ func TestBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := errors.Join(shell.exec("VACUUM INTO ?", filepath.Join(dir, FileName)), shell.close()); err != nil {
+	if err := errors.Join(shell.exec("VACUUM INTO ?", filepath.Join(dir, layout.Database)), shell.close()); err != nil {
 		t.Fatal(err)
 	}
 	appendPuts(t, l, 1, 10) // too late for the copy
@@ -537,7 +538,7 @@ func TestMigrate(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	path := filepath.Join(dir, FileName)
+	path := filepath.Join(dir, layout.Database)
 	c, err := openConn(path)
 	if err != nil {
 		t.Fatal(err)
@@ -570,7 +571,7 @@ func TestMigrate(t *testing.T) {
 
 // TestMigrateKept: schema version 2 adds the checksum of kept.
 func TestMigrateKept(t *testing.T) {
-	path := filepath.Join(t.TempDir(), FileName)
+	path := filepath.Join(t.TempDir(), layout.Database)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -612,7 +613,7 @@ func TestInspectOlder(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c, err := openConn(filepath.Join(dir, FileName))
+	c, err := openConn(filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -640,12 +641,12 @@ func TestDamagedLive(t *testing.T) {
 	if err := mustOpen(t, dir).Close(); err != nil {
 		t.Fatal(err)
 	}
-	file, err := os.ReadFile(filepath.Join(dir, FileName))
+	file, err := os.ReadFile(filepath.Join(dir, layout.Database))
 	if err != nil {
 		t.Fatal(err)
 	}
 	damaged := bytes.ReplaceAll(file, []byte("CAST(key AS"), []byte("CAST(jey AS"))
-	if err := os.WriteFile(filepath.Join(dir, FileName), damaged, 0o600); err != nil || bytes.Equal(file, damaged) {
+	if err := os.WriteFile(filepath.Join(dir, layout.Database), damaged, 0o600); err != nil || bytes.Equal(file, damaged) {
 		t.Fatalf("the view is not damaged: %v", err)
 	}
 	l := mustOpen(t, dir)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
@@ -133,7 +134,7 @@ func TestJournalOfNewer(t *testing.T) {
 		if got := l.head.position.Load(); got != 2 {
 			t.Errorf("killed %t: the head is %d", killed, got)
 		}
-		if err := errors.Join(l.Close(), os.Rename(saved, filepath.Join(dir, FileName))); err != nil {
+		if err := errors.Join(l.Close(), os.Rename(saved, filepath.Join(dir, layout.Database))); err != nil {
 			t.Fatal(err)
 		}
 		l = mustOpen(t, dir)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite/internal/faultvfs"
@@ -54,7 +55,7 @@ func TestTakeJournal(t *testing.T) {
 		var err error
 		if f.fault == 0 {
 			if f.op == len(ops)-1 && random.IntN(2) == 0 {
-				err = os.Remove(filepath.Join(s.dir, sqlite.JournalName)) // the last step of Open
+				err = os.Remove(filepath.Join(s.dir, layout.Journal)) // the last step of Open
 			}
 			if err == nil {
 				err = cut(ops[:f.op+1], m, s.dir, random)

@@ -15,7 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite/internal/faultvfs"
@@ -138,8 +138,8 @@ func (s *lazyServer) outage() (o outage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o.promise, o.ops = s.acked, s.disk.Ops()
-	o.journal, _ = os.ReadFile(filepath.Join(s.dir, sqlite.JournalName)) // there is none at first
-	o.spill, _ = os.ReadFile(filepath.Join(s.dir, sqlitefile.LazyName))  // a missing one is a possible outcome
+	o.journal, _ = os.ReadFile(filepath.Join(s.dir, layout.Journal)) // there is none at first
+	o.spill, _ = os.ReadFile(filepath.Join(s.dir, layout.Lazy))      // a missing one is a possible outcome
 	return o
 }
 
@@ -156,7 +156,7 @@ func (o outage) leave(dir string, older []byte, random *rand.Rand) (*faultvfs.St
 	for replay.Next() {
 	}
 	return &replay.State, errors.Join(replay.PowerCut(dir, random),
-		os.WriteFile(filepath.Join(dir, sqlite.JournalName), o.journal, 0o600), os.WriteFile(filepath.Join(dir, sqlitefile.LazyName), spill, 0o600))
+		os.WriteFile(filepath.Join(dir, layout.Journal), o.journal, 0o600), os.WriteFile(filepath.Join(dir, layout.Lazy), spill, 0o600))
 }
 
 // TestLazyStallAndPowerCut holds up each fsync until heartbeats and reads have succeeded. Then
@@ -191,7 +191,7 @@ func TestLazyStallAndPowerCut(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				o.spill, _ = os.ReadFile(filepath.Join(dir, sqlitefile.LazyName))
+				o.spill, _ = os.ReadFile(filepath.Join(dir, layout.Lazy))
 				disk := faultvfs.New(dir)
 				defer disk.Remove()
 				var syncs []int

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -37,7 +38,7 @@ func TestMapping(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	file, err := os.OpenFile(filepath.Join(dir, FileName), os.O_RDWR, 0)
+	file, err := os.OpenFile(filepath.Join(dir, layout.Database), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -31,22 +32,22 @@ func TestJournalWithoutDatabase(t *testing.T) {
 	var readErr error
 	err := openAndClose(t, dir, func(l *Log) {
 		journalPut(t, l, 1, false)
-		journal, readErr = os.ReadFile(filepath.Join(dir, JournalName))
+		journal, readErr = os.ReadFile(filepath.Join(dir, layout.Journal))
 	})
-	if err := errors.Join(err, readErr, os.WriteFile(filepath.Join(lost, JournalName), journal, 0o600)); err != nil {
+	if err := errors.Join(err, readErr, os.WriteFile(filepath.Join(lost, layout.Journal), journal, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	if err := openAndClose(t, lost, nil); !errors.Is(err, eventlog.ErrCorrupt) {
 		t.Errorf("Open: %v", err)
 	}
-	if kept, err := os.ReadFile(filepath.Join(lost, JournalName)); err != nil || !bytes.Equal(kept, journal) {
+	if kept, err := os.ReadFile(filepath.Join(lost, layout.Journal)); err != nil || !bytes.Equal(kept, journal) {
 		t.Errorf("the journal was changed: %v", err)
 	}
 }
 
 func TestLinkedDatabase(t *testing.T) {
 	dir := t.TempDir()
-	path, target := filepath.Join(dir, FileName), filepath.Join(t.TempDir(), FileName)
+	path, target := filepath.Join(dir, layout.Database), filepath.Join(t.TempDir(), layout.Database)
 	if err := errors.Join(openAndClose(t, dir, nil), os.Rename(path, target), os.Symlink(target, path)); err != nil {
 		t.Fatal(err)
 	}

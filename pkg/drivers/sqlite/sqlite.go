@@ -12,18 +12,12 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/space"
 )
-
-// FileName is the name of the database in the data directory. SQLite's -wal and -shm
-// files beside it belong to it. The lock file is there, too.
-const FileName = sqlitefile.DatabaseName
-
-// JournalName is the name of the file with the newest batches; see journal.go.
-const JournalName = sqlitefile.JournalName
 
 // Synchronous says which failures an acknowledged batch survives.
 type Synchronous int
@@ -136,7 +130,7 @@ func openOnce(ctx context.Context, opt Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(dir, FileName)
+	path := filepath.Join(dir, layout.Database)
 	l := &Log{
 		fileSet:     fileSet{path: path, space: opt.Space, files: make(map[string]fs.FileInfo)},
 		lifecycle:   lifecycle{ended: make(chan struct{}), done: make(chan struct{})},
@@ -284,12 +278,12 @@ func checkRemains(path string) error {
 	if _, err := os.Stat(path + "-wal"); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the database is missing but its -wal file is there", eventlog.ErrCorrupt)
 	}
-	file, err := os.ReadFile(filepath.Join(filepath.Dir(path), JournalName))
+	file, err := os.ReadFile(filepath.Join(filepath.Dir(path), layout.Journal))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if j := sqlitefile.ParseJournal(file, 0); len(j.Batches)+len(j.Beyond) > 0 {
-		return fmt.Errorf("%w: the database is missing but its journal, %s, has writes", eventlog.ErrCorrupt, JournalName)
+		return fmt.Errorf("%w: the database is missing but its journal, %s, has writes", eventlog.ErrCorrupt, layout.Journal)
 	}
 	return err
 }

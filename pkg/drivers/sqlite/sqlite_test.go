@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/eventlog/logtest"
@@ -49,7 +50,7 @@ func corruptValue(t testing.TB, dir string, seq int64) {
 // flip flips a bit in the middle of what, wherever it is in the database file.
 func flip(t testing.TB, dir string, what []byte) {
 	t.Helper()
-	path := filepath.Join(dir, sqlite.FileName)
+	path := filepath.Join(dir, layout.Database)
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

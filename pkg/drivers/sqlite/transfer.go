@@ -11,6 +11,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 )
@@ -26,7 +27,7 @@ type Receiver struct {
 // NewReceiver begins a database in dir, which must exist and belong to the caller. The
 // database is usable only after Finish. If Finish fails, the caller removes it.
 func NewReceiver(dir string) (*Receiver, error) {
-	f, err := os.OpenFile(filepath.Join(dir, FileName), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, layout.Database), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (r *Receiver) Finish(ctx context.Context, pages int64, head eventlog.Head, 
 		return errors.Join(err, r.file.Close())
 	}
 	err = r.verify(ctx, head, logger)
-	return errors.Join(err, r.Close(), durable.Sync(filepath.Join(r.dir, FileName)), durable.Sync(r.dir))
+	return errors.Join(err, r.Close(), durable.Sync(filepath.Join(r.dir, layout.Database)), durable.Sync(r.dir))
 }
 
 func (r *Receiver) verify(ctx context.Context, head eventlog.Head, logger *logrus.Entry) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -47,7 +48,7 @@ func takeImage(t testing.TB, l *Log) image {
 func (im image) open(t testing.TB, wal []byte) (int64, error) {
 	t.Helper()
 	dir := t.TempDir()
-	path := filepath.Join(dir, FileName)
+	path := filepath.Join(dir, layout.Database)
 	if err := errors.Join(os.WriteFile(path, im.db, 0o600), os.WriteFile(path+"-wal", wal, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +441,7 @@ func TestWALOverTorn(t *testing.T) {
 	begin := ends[len(ends)-2]
 	clear(wal[begin+frameSize/2 : begin+frameSize])
 
-	path := filepath.Join(t.TempDir(), FileName)
+	path := filepath.Join(t.TempDir(), layout.Database)
 	if err := errors.Join(os.WriteFile(path, before.db, 0o600), os.WriteFile(path+"-wal", wal, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -497,7 +498,7 @@ func TestWALDamage(t *testing.T) {
 	_, ends := readers(im.wal)
 	for _, at := range []int{3, walHeader + 100, ends[0] + 17, ends[1] + 5000, ends[len(ends)-1] - 4} {
 		dir := t.TempDir()
-		path := filepath.Join(dir, FileName)
+		path := filepath.Join(dir, layout.Database)
 		wal := bytes.Clone(im.wal)
 		wal[at] ^= 4
 		if err := errors.Join(os.WriteFile(path, im.db, 0o600), os.WriteFile(path+"-wal", wal, 0o600)); err != nil {
@@ -520,7 +521,7 @@ func TestWALDamage(t *testing.T) {
 func TestWALUnsynced(t *testing.T) {
 	im := takeImage(t, used(t, rand.New(rand.NewPCG(11, 12))))
 	dir := t.TempDir()
-	path := filepath.Join(dir, FileName)
+	path := filepath.Join(dir, layout.Database)
 	im.wal[walHeader+100] ^= 1
 	if err := errors.Join(os.WriteFile(path, im.db, 0o600), os.WriteFile(path+"-wal", im.wal, 0o600)); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -83,7 +84,7 @@ type Sink struct {
 	records   int             // in the open batch
 	bytes     int             // in the open batch
 	record    eventlog.Record // used by Add
-	dropped   []snapshot.Alarm
+	dropped   []mvcc.Alarm
 }
 
 var _ snapshot.Sink = (*Sink)(nil)
@@ -101,11 +102,11 @@ func (s *Sink) Revision() (current, compacted int64) { return s.head.Revision, s
 
 // Dropped returns the alarms that the log leaves out, after Begin. A server raises
 // NOSPACE itself if necessary; a restored one would only stop writes.
-func (s *Sink) Dropped() []snapshot.Alarm { return s.dropped }
+func (s *Sink) Dropped() []mvcc.Alarm { return s.dropped }
 
 // Begin implements snapshot.Sink. The errors wrap ErrExists or ErrInUse, or are those of
 // the datastore.
-func (s *Sink) Begin(ctx context.Context, state snapshot.State) error {
+func (s *Sink) Begin(ctx context.Context, state mvcc.State) error {
 	if err := s.plan(state); err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (s *Sink) Begin(ctx context.Context, state snapshot.State) error {
 }
 
 // plan calculates the revisions, and refuses data that no store can have.
-func (s *Sink) plan(state snapshot.State) error {
+func (s *Sink) plan(state mvcc.State) error {
 	revision, compacted, bump := state.Revision, state.Compacted, s.opt.BumpRevision
 	switch {
 	case revision < 1 || compacted < 0 || compacted > revision || revision > maxRevision:
@@ -146,7 +147,7 @@ func (s *Sink) plan(state snapshot.State) error {
 }
 
 // grant adds everything except the versions of keys.
-func (s *Sink) grant(ctx context.Context, state snapshot.State) error {
+func (s *Sink) grant(ctx context.Context, state mvcc.State) error {
 	for _, l := range state.Leases {
 		if err := s.add(ctx, &eventlog.Record{Kind: eventlog.KindLeaseGrant, Lease: l.ID, TTL: l.TTL}, true); err != nil {
 			return err
@@ -194,10 +195,10 @@ func (s *Sink) DryRun() snapshot.Sink { return dryRun{s} }
 
 type dryRun struct{ sink *Sink }
 
-func (d dryRun) Begin(_ context.Context, state snapshot.State) error { return d.sink.plan(state) }
-func (dryRun) Add(_ context.Context, r *eventlog.Record) error       { return checkRecord(r) }
-func (dryRun) Finish(context.Context) error                          { return nil }
-func (dryRun) Abort() error                                          { return nil }
+func (d dryRun) Begin(_ context.Context, state mvcc.State) error { return d.sink.plan(state) }
+func (dryRun) Add(_ context.Context, r *eventlog.Record) error   { return checkRecord(r) }
+func (dryRun) Finish(context.Context) error                      { return nil }
+func (dryRun) Abort() error                                      { return nil }
 
 // add adds a record. whole says that the records before it are whole revisions, so that a
 // batch may end there.

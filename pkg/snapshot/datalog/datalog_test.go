@@ -18,7 +18,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/memsource"
 	"github.com/keelson-io/keelson/pkg/auth"
@@ -67,9 +69,9 @@ func newHistory(t testing.TB) *history {
 // below its revision, and a tombstone only exactly at that revision.
 func (h *history) source() *memory {
 	current, compacted := h.Revision()
-	m := &memory{Summary: snapshot.State{Revision: current, Compacted: max(0, compacted), Auth: *h.Auth()}}
+	m := &memory{Summary: mvcc.State{Revision: current, Compacted: max(0, compacted), Auth: *h.Auth()}}
 	for _, l := range h.Leases() {
-		m.Summary.Leases = append(m.Summary.Leases, snapshot.Lease{ID: l.ID, TTL: l.TTL})
+		m.Summary.Leases = append(m.Summary.Leases, mvcc.Lease{ID: l.ID, TTL: l.TTL})
 	}
 	sub, last := int64(0), int64(0)
 	for i, e := range h.events {
@@ -268,7 +270,7 @@ func put(main, sub int64, key, value string) eventlog.Record {
 // many has a revision with a thousand changes among small ones. No record has its newest
 // revision.
 func many() *memory {
-	m := &memory{Summary: snapshot.State{Revision: 5000, Leases: []snapshot.Lease{{ID: 7, TTL: 60}}}}
+	m := &memory{Summary: mvcc.State{Revision: 5000, Leases: []mvcc.Lease{{ID: 7, TTL: 60}}}}
 	var err error
 	m.Summary.Auth, err = auth.Load(true, 9, []*authpb.User{{Name: []byte("root"), Roles: []string{"root", "r"}}, {Name: []byte("u")}}, []*authpb.Role{{Name: []byte("r")}})
 	if err != nil {
@@ -353,7 +355,7 @@ func TestDeterministic(t *testing.T) {
 		if _, err := snapshot.Copy(t.Context(), sink(t, dir, false), many(), nil); err != nil {
 			t.Fatal(err)
 		}
-		files[i] = tree(t, dir)[filepath.Join(dir, sqlite.FileName)]
+		files[i] = tree(t, dir)[filepath.Join(dir, layout.Database)]
 	}
 	if files[0] != files[1] || files[0] == "" {
 		t.Errorf("the files differ; they have %d and %d bytes", len(files[0]), len(files[1]))
@@ -413,7 +415,7 @@ func TestLimits(t *testing.T) {
 	t.Parallel()
 	const most = 1 << 62
 	lease := func(id, ttl int64) *memory {
-		return &memory{Summary: snapshot.State{Revision: 9, Leases: []snapshot.Lease{{ID: id, TTL: ttl}}}}
+		return &memory{Summary: mvcc.State{Revision: 9, Leases: []mvcc.Lease{{ID: id, TTL: ttl}}}}
 	}
 	old := put(5, 0, "k", "")
 	old.Version = most + 1
@@ -422,10 +424,10 @@ func TestLimits(t *testing.T) {
 		bump int64
 		want string
 	}{
-		"revision":          {&memory{Summary: snapshot.State{Revision: most + 1}}, 0, "revision 4611686018427387905"},
-		"raised":            {&memory{Summary: snapshot.State{Revision: 9}}, most - 8, "cannot be raised"},
-		"raised to the end": {&memory{Summary: snapshot.State{Revision: 9}}, math.MaxInt64 - 9, "cannot be raised"},
-		"version":           {&memory{Summary: snapshot.State{Revision: 9}, Log: []eventlog.Record{old}}, 0, "version 4611686018427387905"},
+		"revision":          {&memory{Summary: mvcc.State{Revision: most + 1}}, 0, "revision 4611686018427387905"},
+		"raised":            {&memory{Summary: mvcc.State{Revision: 9}}, most - 8, "cannot be raised"},
+		"raised to the end": {&memory{Summary: mvcc.State{Revision: 9}}, math.MaxInt64 - 9, "cannot be raised"},
+		"version":           {&memory{Summary: mvcc.State{Revision: 9}, Log: []eventlog.Record{old}}, 0, "version 4611686018427387905"},
 		"lease without id":  {lease(0, 60), 0, "no id"},
 		"lease without TTL": {lease(1, 0), 0, "TTL of 0"},
 		"lease for ever":    {lease(-1, 9_000_000_001), 0, "TTL of 9000000001"},
@@ -454,7 +456,7 @@ func TestLimits(t *testing.T) {
 func TestReplace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	first := &memory{Summary: snapshot.State{Revision: 9}, Log: []eventlog.Record{put(9, 0, "old", "v")}}
+	first := &memory{Summary: mvcc.State{Revision: 9}, Log: []eventlog.Record{put(9, 0, "old", "v")}}
 	for _, src := range []*memory{first, many()} {
 		if _, err := snapshot.Copy(t.Context(), sink(t, dir, true), src, nil); err != nil {
 			t.Fatal(err)
@@ -470,7 +472,7 @@ func TestReplace(t *testing.T) {
 func TestBump(t *testing.T) {
 	t.Parallel()
 	src, dir := many(), t.TempDir()
-	src.Summary.Alarms = []snapshot.Alarm{{Member: 3, Alarm: int32(pb.AlarmType_NOSPACE)}, {Member: 4, Alarm: int32(pb.AlarmType_CORRUPT)}}
+	src.Summary.Alarms = []mvcc.Alarm{{Member: 3, Alarm: int32(pb.AlarmType_NOSPACE)}, {Member: 4, Alarm: int32(pb.AlarmType_CORRUPT)}}
 	sink := raised(t, dir, 1000)
 	if _, err := snapshot.Copy(t.Context(), sink, src, nil); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
@@ -14,8 +15,8 @@ import (
 // made is a source of n records of 1 KiB.
 type made struct{ n int64 }
 
-func (m made) State() snapshot.State { return snapshot.State{Revision: m.n + 1} }
-func (m made) Close() error          { return nil }
+func (m made) State() mvcc.State { return mvcc.State{Revision: m.n + 1} }
+func (m made) Close() error      { return nil }
 
 func (m made) Records(_ context.Context, fn func(*eventlog.Record) error) error {
 	r := eventlog.Record{Kind: eventlog.KindPut, Version: 1, Value: make([]byte, 1024)}

@@ -8,15 +8,15 @@ import (
 	"go.etcd.io/etcd/server/v3/lease/leasepb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // entry is an entry of a bucket.
 type entry struct{ key, value []byte }
 
 // entriesOf returns the entries of all buckets except that of the keys, in order.
-func entriesOf(state snapshot.State, opt Options) (map[string][]entry, error) {
+func entriesOf(state mvcc.State, opt Options) (map[string][]entry, error) {
 	conf, err := confState(opt.Members)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func entriesOf(state snapshot.State, opt Options) (map[string][]entry, error) {
 		add(bucketMeta, []byte(metaVersion), []byte(opt.Version+".0"))
 	}
 	if state.Compacted > 0 {
-		name := snapshot.AppendRevision(nil, eventlog.Revision{Main: state.Compacted}, false)
+		name := mvcc.AppendRevision(nil, eventlog.Revision{Main: state.Compacted}, false)
 		add(bucketMeta, []byte(metaScheduled), name)
 		add(bucketMeta, []byte(metaFinished), name)
 	}

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid/memsource"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -40,10 +41,10 @@ func del(main, sub int64, key string) eventlog.Record {
 // example has every kind of data.
 func example() *memory {
 	m := &memory{
-		Summary: snapshot.State{
+		Summary: mvcc.State{
 			Revision: 40, Compacted: 7,
-			Leases: []snapshot.Lease{{ID: 3, TTL: 60}, {ID: 1 << 62, TTL: 5, Remaining: 2}},
-			Alarms: []snapshot.Alarm{{Member: 77, Alarm: 1}},
+			Leases: []mvcc.Lease{{ID: 3, TTL: 60}, {ID: 1 << 62, TTL: 5, Remaining: 2}},
+			Alarms: []mvcc.Alarm{{Member: 77, Alarm: 1}},
 		},
 		Log: []eventlog.Record{
 			put(2, 0, "empty", ""), put(5, 0, "a", "1"), del(7, 0, "b"),
@@ -203,7 +204,7 @@ func (m *sized) Sizes() (newest int64, each iter.Seq2[int, int]) {
 	return newest, func(yield func(int, int) bool) {
 		for i := range m.Log {
 			r := &m.Log[i]
-			if !yield(len(snapshot.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)), snapshot.SizeKeyValue(r, len(r.Value))) {
+			if !yield(len(mvcc.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)), mvcc.SizeKeyValue(r, len(r.Value))) {
 				return
 			}
 		}
@@ -246,22 +247,22 @@ func TestStream(t *testing.T) {
 
 // sources returns sources with all numbers and sizes of records near the limits of pages.
 func sources() []*memory {
-	all := []*memory{{Summary: snapshot.State{Revision: 1}}, {Summary: snapshot.State{Revision: 9}}, example()}
+	all := []*memory{{Summary: mvcc.State{Revision: 1}}, {Summary: mvcc.State{Revision: 9}}, example()}
 	for _, size := range []int{900, 980, 1010, 4000, 4060, 64<<10 - 100, 64<<10 - 40, 64 << 10, 300 << 10} {
 		for _, n := range []int64{1, 2, 3, 70} {
-			m := &memory{Summary: snapshot.State{Revision: n + 1}}
+			m := &memory{Summary: mvcc.State{Revision: n + 1}}
 			for i := range n {
 				m.Log = append(m.Log, put(i+2, 0, "k", strings.Repeat("v", size+int(i))))
 			}
 			all = append(all, m)
 		}
 	}
-	many := &memory{Summary: snapshot.State{Revision: 200_001, Compacted: 3}}
+	many := &memory{Summary: mvcc.State{Revision: 200_001, Compacted: 3}}
 	for i := range int64(200_000) {
 		many.Log = append(many.Log, put(i+2, i, "k", strings.Repeat("v", int(i%90*i%9))))
 	}
 	for i := range int64(10_000) {
-		many.Summary.Leases = append(many.Summary.Leases, snapshot.Lease{ID: i + 1, TTL: 5})
+		many.Summary.Leases = append(many.Summary.Leases, mvcc.Lease{ID: i + 1, TTL: 5})
 	}
 	return append(all, many)
 }
@@ -287,7 +288,7 @@ func TestPages(t *testing.T) {
 			}
 			for i, r := range src.Log {
 				if i%3 > 0 {
-					if err := keys.Delete(snapshot.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)); err != nil {
+					if err := keys.Delete(mvcc.AppendRevision(nil, r.Revision, r.Kind == eventlog.KindDelete)); err != nil {
 						return err
 					}
 				}
@@ -306,14 +307,14 @@ func TestPages(t *testing.T) {
 // a record without a key stands for it.
 func TestRevision(t *testing.T) {
 	for _, tt := range []struct {
-		state  snapshot.State
+		state  mvcc.State
 		marked bool
 	}{
-		{snapshot.State{Revision: 1}, false},
-		{snapshot.State{Revision: 20}, false},
-		{snapshot.State{Revision: 90}, true},
-		{snapshot.State{Revision: 90, Compacted: 90}, false},
-		{snapshot.State{Revision: 90, Compacted: 50}, true},
+		{mvcc.State{Revision: 1}, false},
+		{mvcc.State{Revision: 20}, false},
+		{mvcc.State{Revision: 90}, true},
+		{mvcc.State{Revision: 90, Compacted: 90}, false},
+		{mvcc.State{Revision: 90, Compacted: 50}, true},
 	} {
 		m := &memory{Summary: tt.state}
 		if tt.state.Revision > 1 {
@@ -346,7 +347,7 @@ func TestNothingIsWrittenOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Begin(t.Context(), snapshot.State{Revision: 1}); err != nil {
+	if err := w.Begin(t.Context(), mvcc.State{Revision: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(later, before, 0o600); err != nil {
@@ -436,14 +437,14 @@ func TestAuth(t *testing.T) {
 // TestUnfinishedCompaction: a compaction was scheduled, but not done or only partly done.
 func TestUnfinishedCompaction(t *testing.T) {
 	m := &memory{
-		Summary: snapshot.State{Revision: 12, Compacted: 2},
+		Summary: mvcc.State{Revision: 12, Compacted: 2},
 		Log: []eventlog.Record{
 			put(2, 0, "a", "1"), put(3, 0, "a", "2"), put(3, 1, "a", "3"), put(4, 0, "b", "1"), del(5, 0, "b"), put(6, 0, "c", "1"), del(7, 0, "c"),
 			put(7, 1, "d", "1"), put(8, 0, "a", "4"), del(9, 0, "d"), put(12, 0, "b", "2"),
 		},
 	}
 	done := &memory{
-		Summary: snapshot.State{Revision: 12, Compacted: 7},
+		Summary: mvcc.State{Revision: 12, Compacted: 7},
 		Log:     []eventlog.Record{m.Log[2], m.Log[6], m.Log[7], m.Log[8], m.Log[9], m.Log[10]},
 	}
 	file := write(t, m, etcdfile.Options{})

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -213,7 +214,7 @@ func decodeRecord(name, value []byte, r *eventlog.Record) error {
 		return err
 	}
 	*r = eventlog.Record{Kind: eventlog.KindPut, Revision: revision}
-	mod, ok := snapshot.ParseKeyValue(value, r)
+	mod, ok := mvcc.ParseKeyValue(value, r)
 	switch {
 	case !ok:
 		return fmt.Errorf("%w: the value stored for revision %v cannot be read", snapshot.ErrInvalid, r.Revision)

@@ -5,8 +5,8 @@ import (
 	"hash/fnv"
 	"io"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // These are the pages of a bbolt database, written one after another. bbolt itself would
@@ -256,7 +256,7 @@ func (l layout) meta() []byte {
 // buckets at the end.
 type database struct {
 	pager
-	state snapshot.State
+	state mvcc.State
 	opt   Options
 	keys  tree
 	last  int64  // main revision of the last record
@@ -265,7 +265,7 @@ type database struct {
 
 // newDatabase returns a database that is written to w. If w is nil, pages are only
 // counted.
-func newDatabase(w io.Writer, state snapshot.State, opt Options) *database {
+func newDatabase(w io.Writer, state mvcc.State, opt Options) *database {
 	d := &database{pager: pager{w: w, next: metaPages}, state: state, opt: opt}
 	d.keys.p = &d.pager
 	return d
@@ -274,9 +274,9 @@ func newDatabase(w io.Writer, state snapshot.State, opt Options) *database {
 // add adds the next record.
 func (d *database) add(r *eventlog.Record) error {
 	d.last = r.Revision.Main
-	d.buf = snapshot.AppendRevision(d.buf[:0], r.Revision, r.Kind == eventlog.KindDelete)
+	d.buf = mvcc.AppendRevision(d.buf[:0], r.Revision, r.Kind == eventlog.KindDelete)
 	name := len(d.buf)
-	d.buf = snapshot.AppendKeyValue(d.buf, r)
+	d.buf = mvcc.AppendKeyValue(d.buf, r)
 	return d.keys.add(0, d.buf[:name], d.buf[name:])
 }
 
@@ -287,7 +287,7 @@ func (d *database) mark() error {
 	if d.last >= d.state.Revision || d.state.Compacted >= d.state.Revision || d.state.Revision == 1 {
 		return nil
 	}
-	return d.keys.add(0, snapshot.AppendRevision(nil, eventlog.Revision{Main: d.state.Revision}, false), nil)
+	return d.keys.add(0, mvcc.AppendRevision(nil, eventlog.Revision{Main: d.state.Revision}, false), nil)
 }
 
 // finish writes everything that comes after the keys.

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/auth"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -32,7 +33,7 @@ type Reader struct {
 	bolt     *boltFile
 	version  string
 	index    uint64 // index of the last entry of etcd's log that the file contains
-	state    snapshot.State
+	state    mvcc.State
 	stamp    stamp // of the verified file
 
 	finished, scheduled int64 // compact revisions; see compaction
@@ -233,9 +234,9 @@ func (r *Reader) loadLeases() error {
 		if err := proto.Unmarshal(value, &l); err != nil || len(id) != 8 || uint64(l.ID) != binary.BigEndian.Uint64([]byte(id)) {
 			return fmt.Errorf("%w: lease %x cannot be read", snapshot.ErrInvalid, id)
 		}
-		r.state.Leases = append(r.state.Leases, snapshot.Lease{ID: l.ID, TTL: l.TTL, Remaining: l.RemainingTTL})
+		r.state.Leases = append(r.state.Leases, mvcc.Lease{ID: l.ID, TTL: l.TTL, Remaining: l.RemainingTTL})
 	}
-	slices.SortFunc(r.state.Leases, func(a, b snapshot.Lease) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(r.state.Leases, func(a, b mvcc.Lease) int { return cmp.Compare(a.ID, b.ID) })
 	alarms, err := r.bolt.all(bucketAlarm)
 	if err != nil {
 		return err
@@ -245,7 +246,7 @@ func (r *Reader) loadLeases() error {
 		if err := proto.Unmarshal([]byte(name), &a); err != nil {
 			return fmt.Errorf("%w: alarm %x cannot be read", snapshot.ErrInvalid, name)
 		}
-		r.state.Alarms = append(r.state.Alarms, snapshot.Alarm{Member: a.MemberID, Alarm: int32(a.Alarm)})
+		r.state.Alarms = append(r.state.Alarms, mvcc.Alarm{Member: a.MemberID, Alarm: int32(a.Alarm)})
 	}
 	return nil
 }
@@ -283,7 +284,7 @@ func (r *Reader) Members() (int, error) {
 }
 
 // State implements snapshot.Source.
-func (r *Reader) State() snapshot.State { return r.state }
+func (r *Reader) State() mvcc.State { return r.state }
 
 // Records implements snapshot.Source. If etcd has scheduled a compaction but not finished
 // it, the records look as if it were finished. etcd would finish it at its next start.

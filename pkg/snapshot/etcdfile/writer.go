@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
@@ -82,7 +83,7 @@ func (w *Writer) check() error {
 }
 
 // Begin implements snapshot.Sink.
-func (w *Writer) Begin(_ context.Context, state snapshot.State) error {
+func (w *Writer) Begin(_ context.Context, state mvcc.State) error {
 	if w.path != "" {
 		if err := w.check(); err != nil {
 			return err

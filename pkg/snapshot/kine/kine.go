@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -23,7 +24,7 @@ var ErrRunning = errors.New("a backup tool, a database client or kine is running
 type Source struct {
 	tx    *sql.Tx
 	inUse bool // other programs used the table when it was opened
-	state snapshot.State
+	state mvcc.State
 
 	takenOver   bool  // see Options.TakenOver
 	ignoresCase bool  // the database may take two spellings for one key
@@ -43,7 +44,7 @@ type Source struct {
 var _ snapshot.Source = (*Source)(nil)
 
 // State returns everything except the versions of keys.
-func (s *Source) State() snapshot.State { return s.state }
+func (s *Source) State() mvcc.State { return s.state }
 
 // Close ends the transaction and removes what was copied.
 func (s *Source) Close() error {
@@ -101,7 +102,7 @@ func (s *Source) load(ctx context.Context) error {
 	if err := s.tx.QueryRowContext(ctx, selectLastID).Scan(&s.lastID); err != nil {
 		return fmt.Errorf("read the newest revision: %w", err)
 	}
-	s.state = snapshot.State{Revision: max(compacted.Int64, 1), Compacted: compacted.Int64, InUse: s.inUse}
+	s.state = mvcc.State{Revision: max(compacted.Int64, 1), Compacted: compacted.Int64, InUse: s.inUse}
 	s.newest = make(map[string]int64)
 	leased := make(map[string]leasedRow) // the newest version of each key, if it has a lease
 	var size sql.NullInt64

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
@@ -15,7 +16,7 @@ type leasedRow struct{ id, ttl int64 }
 
 // spread returns the leases for rows, in order of ID. The oldest rows of each TTL get the lease whose ID is that TTL,
 // and moved has the lease of each other row. The same rows always give the same leases.
-func spread(rows []leasedRow) (leases []snapshot.Lease, moved map[int64]int64) {
+func spread(rows []leasedRow) (leases []mvcc.Lease, moved map[int64]int64) {
 	slices.SortFunc(rows, func(a, b leasedRow) int { return cmp.Or(cmp.Compare(a.ttl, b.ttl), cmp.Compare(a.id, b.id)) })
 	named := make(map[int64]bool)
 	for _, r := range rows {
@@ -36,13 +37,13 @@ func spread(rows []leasedRow) (leases []snapshot.Lease, moved map[int64]int64) {
 			id, keys = spare, 0
 		}
 		if keys == 0 {
-			leases = append(leases, snapshot.Lease{ID: id, TTL: min(r.ttl, snapshot.MaxTTL)})
+			leases = append(leases, mvcc.Lease{ID: id, TTL: min(r.ttl, snapshot.MaxTTL)})
 		}
 		keys++
 		if id != r.ttl {
 			moved[r.id] = id
 		}
 	}
-	slices.SortFunc(leases, func(a, b snapshot.Lease) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(leases, func(a, b mvcc.Lease) int { return cmp.Compare(a.ID, b.ID) })
 	return leases, moved
 }

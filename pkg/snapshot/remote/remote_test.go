@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/eventlog"
@@ -246,11 +247,11 @@ func TestSinkLeases(t *testing.T) {
 	}
 	_, err = to.Revoke(t.Context(), 78)
 	testaid.Must(t, err)
-	if err := sink.compareLease(t.Context(), snapshot.Lease{ID: 78, TTL: 600}); !errors.Is(err, ErrDifferent) {
+	if err := sink.compareLease(t.Context(), mvcc.Lease{ID: 78, TTL: 600}); !errors.Is(err, ErrDifferent) {
 		t.Errorf("a lease that is gone: %v", err)
 	}
 	grant(t, to, 79, 2)
-	if err := sink.compareLease(t.Context(), snapshot.Lease{ID: 79, TTL: 1}); err != nil {
+	if err := sink.compareLease(t.Context(), mvcc.Lease{ID: 79, TTL: 1}); err != nil {
 		t.Errorf("a TTL that a server has raised: %v", err)
 	}
 }
@@ -323,13 +324,13 @@ func TestSinkInterrupted(t *testing.T) {
 func TestSinkFails(t *testing.T) {
 	to := startServer(t)
 	sink := NewSink(to, SinkOptions{})
-	testaid.Must(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
+	testaid.Must(t, sink.Begin(t.Context(), mvcc.State{Revision: 3}))
 	testaid.Must(t, sink.Add(t.Context(), &eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: 2}, Key: []byte("k"), Lease: 5}))
 	if err := sink.Finish(t.Context()); !errors.Is(err, rpctypes.ErrLeaseNotFound) || !strings.Contains(err.Error(), `"k"`) {
 		t.Errorf("a key of a lease that is not there: %v", err)
 	}
 	sink = NewSink(to, SinkOptions{})
-	testaid.Must(t, sink.Begin(t.Context(), snapshot.State{Revision: 3}))
+	testaid.Must(t, sink.Begin(t.Context(), mvcc.State{Revision: 3}))
 	testaid.Must(t, sink.Abort())
 }
 

@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -53,7 +54,7 @@ type SinkOptions struct {
 type Sink struct {
 	client *clientv3.Client
 	opt    SinkOptions
-	state  snapshot.State
+	state  mvcc.State
 	spool  *spool
 	live   map[string]pair // the newest version of each live key
 
@@ -83,7 +84,7 @@ func (s *Sink) Check(ctx context.Context) error {
 }
 
 // Begin implements snapshot.Sink.
-func (s *Sink) Begin(ctx context.Context, state snapshot.State) (err error) {
+func (s *Sink) Begin(ctx context.Context, state mvcc.State) (err error) {
 	if err := s.Check(ctx); err != nil {
 		return err
 	}
@@ -203,7 +204,7 @@ const raisedTTL = 75
 
 // compareLease returns ErrDifferent if the server does not have the lease, or has it with
 // another TTL, with which the keys would expire at another time.
-func (s *Sink) compareLease(ctx context.Context, l snapshot.Lease) error {
+func (s *Sink) compareLease(ctx context.Context, l mvcc.Lease) error {
 	has, err := s.client.TimeToLive(ctx, clientv3.LeaseID(l.ID))
 	switch {
 	case err != nil:

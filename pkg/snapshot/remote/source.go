@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -18,7 +19,7 @@ import (
 // Source has the keys of a server at one revision. Earlier revisions count as compacted,
 // since earlier deletions are unknown.
 type Source struct {
-	state snapshot.State
+	state mvcc.State
 	spool *spool
 	pairs []pair // in order of revision
 }
@@ -71,7 +72,7 @@ func OpenPrefix(ctx context.Context, client *clientv3.Client, prefix string, asi
 	}
 	// They came in order of keys. The stable sort keeps this order within a revision.
 	slices.SortStableFunc(s.pairs, func(a, b pair) int { return cmp.Compare(a.mod, b.mod) })
-	s.state = snapshot.State{Revision: max(r.revision, 1), Records: done.Records, Bytes: done.Bytes}
+	s.state = mvcc.State{Revision: max(r.revision, 1), Records: done.Records, Bytes: done.Bytes}
 	if r.revision > 1 {
 		s.state.Compacted = r.revision
 	}
@@ -121,16 +122,16 @@ func pairOf(kv *mvccpb.KeyValue, kine bool) pair {
 }
 
 // kineLeases returns the leases of kine, whose id is the TTL.
-func kineLeases(ids map[int64]bool) (leases []snapshot.Lease) {
+func kineLeases(ids map[int64]bool) (leases []mvcc.Lease) {
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		leases = append(leases, snapshot.Lease{ID: id, TTL: min(id, snapshot.MaxTTL)})
+		leases = append(leases, mvcc.Lease{ID: id, TTL: min(id, snapshot.MaxTTL)})
 	}
 	return leases
 }
 
 // readLeases returns the needed leases, or all leases of the server. If a lease of a key has
 // expired meanwhile, it is returned with one second left, so that the key expires, too.
-func readLeases(ctx context.Context, client *clientv3.Client, needed map[int64]bool, all bool) (leases []snapshot.Lease, err error) {
+func readLeases(ctx context.Context, client *clientv3.Client, needed map[int64]bool, all bool) (leases []mvcc.Lease, err error) {
 	if all {
 		listed, err := client.Leases(ctx)
 		if err != nil {
@@ -148,13 +149,13 @@ func readLeases(ctx context.Context, client *clientv3.Client, needed map[int64]b
 		if l.TTL < 0 {
 			l.TTL, l.GrantedTTL = 1, max(l.GrantedTTL, 1)
 		}
-		leases = append(leases, snapshot.Lease{ID: id, TTL: l.GrantedTTL, Remaining: l.TTL})
+		leases = append(leases, mvcc.Lease{ID: id, TTL: l.GrantedTTL, Remaining: l.TTL})
 	}
 	return leases, nil
 }
 
 // State returns everything except the keys.
-func (s *Source) State() snapshot.State { return s.state }
+func (s *Source) State() mvcc.State { return s.state }
 
 // Records calls fn with every key, as [snapshot.Source] says.
 func (s *Source) Records(_ context.Context, fn func(*eventlog.Record) error) error {

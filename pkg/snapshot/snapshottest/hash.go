@@ -4,6 +4,7 @@ package snapshottest
 import (
 	"context"
 
+	"github.com/keelson-io/keelson/internal/format/mvcc"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/snapshot"
 )
@@ -42,7 +43,7 @@ func Hash(ctx context.Context, src snapshot.Source) (uint32, error) {
 			return 0, err
 		}
 	}
-	h := snapshot.NewHasher()
+	h := mvcc.NewHasher()
 	err := src.Records(ctx, func(r *eventlog.Record) error {
 		switch main := r.Revision.Main; {
 		case main == compacted && r.Kind == eventlog.KindDelete:

@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/format/pack"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/object"
 	"github.com/keelson-io/keelson/pkg/past"
 )
@@ -96,7 +96,7 @@ func (h *history) do(verb, args string) {
 		case "encrypt":
 			o.newest.Value = fmt.Appendf(nil, "k8s:enc:%s:v1:key:%016d", text, o.newest.Revision)
 		case "thin":
-			o.newest.Value, o.newest.Thinned = []byte(archive.ThinnedValue), 1
+			o.newest.Value, o.newest.Thinned = []byte(pack.ThinnedValue), 1
 		default:
 			h.write(verb, o, text)
 		}

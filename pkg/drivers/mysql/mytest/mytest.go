@@ -22,13 +22,6 @@ const (
 	Password = "correct-horse-battery"
 )
 
-// BinEnv names the directory of the programs, if they are not found, or if tests should
-// use MySQL although MariaDB is installed.
-const BinEnv = launch.MySQLBinEnv
-
-// ErrNotInstalled: there is no MariaDB or MySQL server on this machine.
-var ErrNotInstalled = launch.ErrNoMySQL
-
 const createUser = `CREATE USER IF NOT EXISTS %[1]s@'%%' IDENTIFIED BY '%[2]s';
 GRANT ALL ON *.* TO %[1]s@'%%' WITH GRANT OPTION;
 `

@@ -23,12 +23,6 @@ const (
 	Password = "correct-horse-battery"
 )
 
-// BinEnv names the directory of PostgreSQL's programs, if they are not found.
-const BinEnv = launch.PostgresBinEnv
-
-// ErrNotInstalled: there is no PostgreSQL server on this machine.
-var ErrNotInstalled = launch.ErrNoPostgres
-
 // Server is a PostgreSQL server. Its methods are for one goroutine at a time.
 type Server struct {
 	*servertest.Server

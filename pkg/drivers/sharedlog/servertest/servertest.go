@@ -17,9 +17,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
-// ErrNotInstalled means that this machine has no such server.
-var ErrNotInstalled = launch.ErrNotInstalled
-
 // Server is a server process with its directory. Only one goroutine may use it at a time.
 // If the process exits unexpectedly, the test of ForTest fails; without one, the program panics.
 type Server launch.Server
@@ -30,9 +27,6 @@ func (s *Server) base() *launch.Server { return (*launch.Server)(s) }
 type embedsServer interface{ base() *launch.Server }
 
 var _ embedsServer = (*Server)(nil)
-
-// EndWithParent makes the kernel send signal to the process when the test process ends. Only Linux has this.
-func EndWithParent(signal syscall.Signal) *syscall.SysProcAttr { return launch.EndWithParent(signal) }
 
 // New creates the directory of a server, whose name begins with prefix. If root runs the
 // tests, the directory belongs to the first existing user in users, since database
@@ -52,14 +46,14 @@ func (shortError) Error() string {
 	return "a database server needs KEELSON_TIER=gate"
 }
 
-func (shortError) Unwrap() error { return ErrNotInstalled }
+func (shortError) Unwrap() error { return launch.ErrNotInstalled }
 
 // ForTest starts a server with start, and stops it at the end of the test. It skips the
 // test if no server is installed, and in the quick tier (-short).
 func ForTest[S io.Closer](t testing.TB, start func() (S, error)) S {
 	t.Helper()
 	s, err := start()
-	if errors.Is(err, ErrNotInstalled) {
+	if errors.Is(err, launch.ErrNotInstalled) {
 		tier.NoDatabase(t, err)
 	}
 	if err != nil {
