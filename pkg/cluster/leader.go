@@ -53,7 +53,7 @@ func (n *Node) answers() (<-chan struct{}, bool) {
 	return lost, there
 }
 
-// HandOver implements datastore.Node.
+// HandOver lets another node become the leader, so that nobody has to wait for an election.
 func (n *Node) HandOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), n.set.ElectionTimeout)
 	defer cancel()

@@ -26,13 +26,11 @@ import (
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
 	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 	"github.com/keelson-io/keelson/pkg/server"
@@ -116,29 +114,29 @@ type Node struct {
 }
 
 var (
-	_ datastore.Node = (*Node)(nil)
-	_ peered.Node    = (*Node)(nil)
+	_ driver.Backend = (*Node)(nil)
+	_ server.Cluster = (*Node)(nil)
 )
 
-// IDs implements datastore.Node.
+// IDs returns the IDs of the cluster and of this node.
 func (n *Node) IDs() (cluster, node uint64) { return n.id.Cluster, n.id.Node }
 
-// IsNew implements datastore.Node.
+// IsNew reports whether this is the first start of the node.
 func (n *Node) IsNew() bool { return !n.set.known }
 
-// Term implements datastore.Node.
+// Term returns the term of the leader.
 func (n *Node) Term() uint64 { return n.newest().Status().Term }
 
-// MinLeaseTTL implements datastore.Node.
+// MinLeaseTTL returns the shortest TTL of a lease, in seconds.
 func (n *Node) MinLeaseTTL() int64 { return n.set.minLeaseTTL() }
 
-// PeerURLs implements datastore.Node.
+// PeerURLs returns the URLs at which the node listens for other nodes.
 func (n *Node) PeerURLs() []endpoint.URL { return n.set.listen }
 
-// Certificates implements datastore.Node.
+// Certificates returns the certificates that other nodes see, or nil without TLS.
 func (n *Node) Certificates() *listen.Certs { return n.certs }
 
-// WaitsFor implements datastore.Node.
+// WaitsFor says, for people, what the node waits for before it is ready. It is empty if the node waits for nothing.
 func (n *Node) WaitsFor() string { return *n.waitsFor.Load() }
 
 // credentials are those of connections to other nodes; nil without TLS.
@@ -175,7 +173,8 @@ func (n *Node) Run(ctx context.Context) {
 // MakeRoom implements driver.Backend.
 func (n *Node) MakeRoom() bool { return n.space.GiveUp() }
 
-// Serve implements datastore.Node.
+// Serve receives what other nodes send: Raft messages, and requests that they forward to the leader, which api answers.
+// It calls ready once clients get answers, and failed if it cannot continue. Clients reach this node at clientURLs.
 func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), failed func(error)) {
 	n.self.ClientURLs = clientURLs
 	n.grpc = grpc.NewServer(slices.Concat(n.rivals.strangerOptions(failed), api.PeerOptions(), raftpeer.ServerOptions(), listen.GRPCOptions(), n.gateOptions())...)

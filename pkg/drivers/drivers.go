@@ -17,9 +17,6 @@
 //     target like on-mysql to test/Makefile, and call it from .ci/run.
 //  5. Add the driver's metric prefix in packaging/monitoring. Write its page, register the
 //     page in test/docs/flags_test.go, and name the datastore in pkg/cmd/help.go.
-//
-// A driver in another module uses the aliases in pkg/datastore, and appends itself to [All]
-// before the server starts.
 package drivers
 
 import (

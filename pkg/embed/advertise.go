@@ -13,8 +13,8 @@ import (
 // defaultAdvertise returns the client URLs for the member list if
 // --advertise-client-urls is not set. Clients take their endpoints from the list, and
 // use each of them. So a URL that only this machine can reach is in it only if there is
-// no other.
-func (s *Server) defaultAdvertise() []string {
+// no other. peers has the peer URLs of a node, and is nil for other servers.
+func (s *Server) defaultAdvertise(peers []endpoint.URL) []string {
 	var urls []endpoint.URL
 	best := viaUnixSocket
 	for _, b := range s.listeners {
@@ -29,7 +29,8 @@ func (s *Server) defaultAdvertise() []string {
 		}
 	}
 	warning := ""
-	if n := s.backend.node; n != nil && best != viaNetwork && urls[0].Network() != "unix" && !slices.ContainsFunc(n.PeerURLs(), endpoint.URL.Loopback) {
+	spansMachines := peers != nil && !slices.ContainsFunc(peers, endpoint.URL.Loopback)
+	if spansMachines && best != viaNetwork && urls[0].Network() != "unix" {
 		warning = "clients on other machines cannot use this node's URLs in the member list: set --advertise-client-urls"
 	}
 	advertise := make([]string, len(urls))

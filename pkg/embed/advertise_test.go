@@ -13,18 +13,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
-
-// peerURLs is a node that listens there for others.
-type peerURLs struct {
-	datastore.Node
-	urls []endpoint.URL
-}
-
-func (p peerURLs) PeerURLs() []endpoint.URL { return p.urls }
 
 // TestAdvertisedByDefault: clients are told what all of them can use, or the log
 // says which flag is needed.
@@ -34,18 +25,18 @@ func TestAdvertisedByDefault(t *testing.T) {
 		t.Fatal(err)
 	}
 	address := wildcardHosts(system.Host{}, "0.0.0.0")[0]
-	peers := func(url string) datastore.Node {
+	peers := func(url string) []endpoint.URL {
 		u, err := endpoint.ParseURL(url)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return peerURLs{urls: []endpoint.URL{u}}
+		return []endpoint.URL{u}
 	}
 	const flag = "--advertise-client-urls"
 	for _, tc := range []struct {
 		listens string
 		cert    string // what it is valid for
-		cluster datastore.Node
+		cluster []endpoint.URL
 		want    string
 		warns   bool
 	}{
@@ -66,7 +57,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 	} {
 		t.Run(tc.listens+" with a certificate for "+tc.cert, func(t *testing.T) {
 			logger, hook := test.NewNullLogger()
-			s := &Server{set: new(settings), log: logrus.NewEntry(logger), backend: &backend{node: tc.cluster}}
+			s := &Server{set: new(settings), log: logrus.NewEntry(logger)}
 			urls, err := listen.ParseURLs(strings.Fields(tc.listens))
 			if err != nil {
 				t.Fatal(err)
@@ -87,7 +78,7 @@ func TestAdvertisedByDefault(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := s.defaultAdvertise(); !slices.Equal(got, []string{tc.want}) {
+			if got := s.defaultAdvertise(tc.cluster); !slices.Equal(got, []string{tc.want}) {
 				t.Errorf("clients are told %q, want %q", got, tc.want)
 			}
 			var warnings []string

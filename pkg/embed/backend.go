@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/pkg/cluster"
 	"github.com/keelson-io/keelson/pkg/compactor"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/server"
 	"github.com/keelson-io/keelson/pkg/share"
@@ -40,7 +40,7 @@ type backend struct {
 	memberID uint64
 
 	data driver.Backend
-	node datastore.Node // data, if it is a node of a cluster; else nil
+	node *cluster.Node // data, if it is a node of a cluster; else nil
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
@@ -96,7 +96,8 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err
 	}
-	if b.node = nodeOf(b.data); b.node != nil {
+	b.node, _ = b.data.(*cluster.Node)
+	if b.node != nil {
 		_, b.memberID = b.node.IDs()
 	}
 	b.history = b.newHistory()

@@ -80,9 +80,7 @@ func (b *backend) forBackups() service.Server {
 	s := service.Server{Server: b, Newest: func() *store.Store { return b.newest().store }, IsNode: b.node != nil}
 	if s.IsNode {
 		s.Alone = func() bool { return len(b.node.Members()) == 1 }
-	}
-	if n, ok := b.node.(hasPeers); ok {
-		s.SnapshotTurn = n.SnapshotTurn
+		s.SnapshotTurn = b.node.SnapshotTurn
 	}
 	return s
 }

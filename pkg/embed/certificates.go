@@ -100,7 +100,7 @@ func (e expiryCollector) Describe(ch chan<- *prometheus.Desc) { ch <- certExpiry
 func (e expiryCollector) Collect(ch chan<- prometheus.Metric) {
 	e.collect(ch, e.server.certs, "server", "client-ca")
 	e.collect(ch, e.server.peerCerts(), "peer", "peer-ca")
-	if shared, ok := e.server.backend.newest().data.(hasRoster); ok {
+	if shared := sharedOf(e.server.backend.newest().data); shared != nil {
 		for use, at := range shared.Roster().Certificates() {
 			ch <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, float64(at.Unix()), use)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -48,12 +47,9 @@ func (b *backend) leader() (lost <-chan struct{}, ok bool) {
 	return m.generation.data.Answers()
 }
 
-// hasOutage is the log of a shared database. driver.SharedLog is released, so it cannot gain this method.
-type hasOutage interface{ Outage() time.Duration }
-
 // database is server.Config.Database. The log of a generation that has ended stays in its outage, so the time for
 // opening the data again counts as well.
 func (b *backend) database() server.DatabaseState {
 	g := b.newest()
-	return server.DatabaseState{Outage: g.data.(hasOutage).Outage(), Lost: errors.Is(g.data.Err(), eventlog.ErrLost), Losses: g.losses}
+	return server.DatabaseState{Outage: sharedOf(g.data).Outage(), Lost: errors.Is(g.data.Err(), eventlog.ErrLost), Losses: g.losses}
 }

@@ -21,14 +21,15 @@ const (
 // judgeDuties hands lease expiry and backups to another server if they get stuck here.
 func (g *generation) judgeDuties(ctx context.Context) {
 	b := g.backend
-	if n, ok := b.node.(hasPeers); ok { // a leader that commits also expires leases
+	if n := b.node; n != nil { // a leader that commits also expires leases
 		b.judge.Run(ctx, n.Role(), b.set.backups.Duties(b.jobs), b.log)
 		return
 	}
-	role, ok := g.instanceRole()
-	if !ok {
+	shared := sharedOf(g.data)
+	if shared == nil {
 		return
 	}
+	role := shared.LessorRole()
 	id := rand.Int64() | 1 // one ID, so that failed trials leave at most one lease
 	duties := b.set.backups.Duties(b.jobs)
 	duties[duty.Leases] = duty.Duty{
@@ -36,14 +37,6 @@ func (g *generation) judgeDuties(ctx context.Context) {
 		Try:   func(ctx context.Context) error { return g.tryLease(auth.Internal(ctx), id) },
 	}
 	b.judge.Run(ctx, role, duties, b.log)
-}
-
-// instanceRole returns false unless the data is in a shared database.
-func (g *generation) instanceRole() (role duty.Instance, ok bool) {
-	if log, shared := g.data.(hasRoster); shared {
-		role, ok = log.Roster().(duty.Instance) // driver.Roster is released, so it cannot gain these methods
-	}
-	return role, ok
 }
 
 // tryLease grants and revokes a lease without keys, which leaves the revision alone.

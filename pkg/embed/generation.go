@@ -48,6 +48,12 @@ func (b *backend) newGeneration(data driver.Log) *generation {
 	return &generation{backend: b, data: data, failed: make(chan error, 1), purger: b.purges.NewPurger(data)}
 }
 
+// sharedOf returns log as a shared log, or nil if only this server appends to it.
+func sharedOf(log driver.Log) driver.SharedLog {
+	shared, _ := log.(driver.SharedLog)
+	return shared
+}
+
 // load builds the index from the data and whatever lives on it.
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()

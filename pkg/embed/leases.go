@@ -16,13 +16,11 @@ import (
 
 // keeper returns the lessor's role, or nil if the datastore cannot tell who had it before.
 func (g *generation) keeper() deadlines.Keeper {
-	if n, ok := g.backend.node.(hasPeers); ok {
+	if n := g.backend.node; n != nil {
 		return n.Deadlines()
 	}
-	if log, ok := g.data.(hasRoster); ok {
-		if role, ok := log.Roster().(deadlines.Keeper); ok { // driver.Roster is released, so it cannot gain these methods
-			return instanceRole{role, g.store}
-		}
+	if shared := sharedOf(g.data); shared != nil {
+		return instanceRole{shared.LessorRole(), g.store}
 	}
 	role, _ := g.data.(deadlines.Keeper)
 	return role

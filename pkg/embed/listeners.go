@@ -34,7 +34,11 @@ func (s *Server) listenAll(ctx context.Context) error {
 		return err
 	}
 	if s.advertise = s.set.advertise; len(s.advertise) == 0 {
-		s.advertise = s.defaultAdvertise()
+		var peers []endpoint.URL
+		if n := s.backend.node; n != nil {
+			peers = n.PeerURLs()
+		}
+		s.advertise = s.defaultAdvertise(peers)
 	}
 	endpoints := s.endpoints
 	err := s.listen(ctx, s.set.http, false)

@@ -15,11 +15,11 @@ const fastWrite = 50 * time.Millisecond
 // progress returns how well this server works, for status, /readyz and the metrics.
 func (b *backend) progress() (p health.Progress) {
 	awaited := "the database or the link to it"
-	if n, ok := b.node.(hasPeers); ok {
+	if n := b.node; n != nil {
 		p, awaited = n.Vitals(), "its disk or for a majority of the nodes"
-	} else if role, ok := b.newest().instanceRole(); ok {
+	} else if shared := sharedOf(b.newest().data); shared != nil {
 		writes := b.commits.recent.Read(time.Now())
-		p.Slow = role.Slow()
+		p.Slow = shared.LessorRole().Slow()
 		p.Fast = !p.Slow && writes.Peak > 0 && writes.Least > 0 && writes.Least < fastWrite
 	} else if b.set.place.Directory() != "" {
 		p.SyncSeconds, awaited = b.commits.recent.Read(time.Now()).Least.Seconds(), "its disk"

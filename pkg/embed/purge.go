@@ -9,10 +9,10 @@ import (
 func (b *backend) newPurgeServer() *purger.Server {
 	s := &purger.Server{
 		Log: b.log, Place: b.set.place, DataDir: b.set.DataDir, History: b.history, Backups: b.set.backups,
-		Serving: b.servingPurger, Node: b.node, MemberID: b.memberID,
+		Serving: b.servingPurger, MemberID: b.memberID,
 	}
-	if n, ok := b.node.(hasPeers); ok {
-		s.ControlConn = n.ControlConn
+	if b.node != nil { // a nil pointer would not make a nil interface
+		s.Node = b.node
 	}
 	return s
 }

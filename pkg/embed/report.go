@@ -6,22 +6,14 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/peered"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/durable"
 	"github.com/keelson-io/keelson/pkg/store"
-)
-
-// driver.SharedLog and datastore.Node are released, so they cannot gain these methods.
-type (
-	hasRoster interface{ Roster() driver.Roster }
-	hasPeers  = peered.Node
 )
 
 // newReporter returns what answers keelson status.
@@ -47,8 +39,8 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	if s.set.Backup.Schedule != "" {
 		p.NextBackup = s.set.backups.NextSnapshot
 	}
-	if _, ok := b.newest().data.(hasRoster); ok {
-		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return b.newest().data.(hasRoster).Roster() }
+	if sharedOf(b.newest().data) != nil {
+		p.Self.Role, p.Roster = health.Instance, func() driver.Roster { return sharedOf(b.newest().data).Roster() }
 		p.WriteError = func() error { return b.jobs.Recent(jobs.Write) }
 		p.ReadError = func() error { return p.Roster().ReadError() }
 		p.LostWrites, p.TakenBack, p.Digest = b.lostAt.Load, b.takenBackAt.Load, b.digest
@@ -56,13 +48,11 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	}
 	if b.node != nil {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
-		p.Conn = func(uint64) *grpc.ClientConn { return nil }
-		if n, ok := b.node.(hasPeers); ok {
-			p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
-			p.RivalWrites = n.RivalWrites
-			p.MovedTo, p.Departures, p.Newest, p.Claims = n.MovedTo, n.Departures, n.Newest, n.Claims
-			p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
-		}
+		n := b.node
+		p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
+		p.RivalWrites = n.RivalWrites
+		p.MovedTo, p.Departures, p.Newest, p.Claims = n.MovedTo, n.Departures, n.Newest, n.Claims
+		p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		if certs := s.peerCerts(); certs != nil {
 			p.TokenIDs, p.LostIssuer = certs.TokenIDs, certs.LostIssuer
 		}
@@ -86,7 +76,7 @@ func (b *backend) digest(ctx context.Context, revision int64) *health.Digest {
 	if err != nil {
 		return nil
 	}
-	return &health.Digest{Epoch: g.data.(hasRoster).Roster().Epoch(), Revision: d.Revision, Keys: d.Keys, Sum: d.Sum}
+	return &health.Digest{Epoch: sharedOf(g.data).Roster().Epoch(), Revision: d.Revision, Keys: d.Keys, Sum: d.Sum}
 }
 
 // certificateRefusal returns why clients or other nodes would refuse this server's certificate.

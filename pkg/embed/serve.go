@@ -83,14 +83,12 @@ func (s *Server) build() error {
 		}
 		cfg.Traces, cfg.TraceRoots = s.traces.provider, set.Tracing.SamplingRate > 0
 	}
-	if _, ok := s.backend.newest().data.(hasOutage); ok {
+	if sharedOf(s.backend.newest().data) != nil {
 		cfg.Database = s.backend.database
 	}
 	if n := s.backend.node; n != nil {
 		cfg.ClusterID, _ = n.IDs()
 		cfg.Cluster, cfg.Term, cfg.MinLeaseTTL = n, n.Term, n.MinLeaseTTL()
-	}
-	if n, ok := s.backend.node.(hasPeers); ok {
 		cfg.LongerHistories = n.ShareHistory(s.backend.history)
 		cfg.Relay = n.Relay()
 	}

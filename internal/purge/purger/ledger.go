@@ -92,7 +92,7 @@ func (p *Purger) predates(ctx context.Context, at time.Time) bool {
 
 // exchange returns the states of the other nodes that answer, and whether they and this one are a majority.
 func (p *Purger) exchange(ctx context.Context) (states []purge.State, majority bool) {
-	if p.server.ControlConn == nil {
+	if p.server.Node == nil {
 		return nil, true
 	}
 	ctx, cancel := context.WithTimeout(health.AsNode(ctx), exchangeTimeout)
@@ -104,7 +104,7 @@ func (p *Purger) exchange(ctx context.Context) (states []purge.State, majority b
 		if m.ID == p.server.MemberID {
 			continue
 		}
-		if conn := p.server.ControlConn(m.ID); conn != nil {
+		if conn := p.server.Node.ControlConn(m.ID); conn != nil {
 			asking.Go(func() {
 				if s, err := ledger.Exchange(ctx, conn, p.noteErased(nil)); err == nil {
 					answers <- s

@@ -10,15 +10,22 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/datastore"
 	"github.com/keelson-io/keelson/pkg/store"
 )
+
+// Node is the part of a cluster node that purges need.
+type Node interface {
+	Members() []*pb.Member
+	// ControlConn returns the connection to another member, or nil.
+	ControlConn(id uint64) *grpc.ClientConn
+}
 
 // Server implements purge.Server across generations. Its exported fields are set once, before the first call.
 type Server struct {
@@ -31,10 +38,8 @@ type Server struct {
 	// Serving returns the purger of the generation that serves, and waits while one is being loaded.
 	Serving func(context.Context) (*Purger, error)
 
-	// These are for a node of a cluster.
-	Node        datastore.Node
-	MemberID    uint64
-	ControlConn func(id uint64) *grpc.ClientConn
+	Node     Node // nil unless the server is a node of a cluster
+	MemberID uint64
 
 	kv    purge.KV
 	known purge.List // for the next generation, whose database may have lost them; belongs to the running purger

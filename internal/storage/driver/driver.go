@@ -5,8 +5,7 @@
 //	    Backend  a location that a server has opened, for as long as it runs
 //	      Log    its log, which is reopened after some failures
 //
-// A datastore implements these four and passes the suite of package logtest. Package
-// datastore exports them to other modules, so none of these interfaces may grow.
+// A datastore implements these four and passes the suite of package logtest.
 package driver
 
 import (
@@ -21,6 +20,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/internal/storage/pipeline"
 	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
@@ -193,6 +194,21 @@ type SharedLog interface {
 	// EditHistory returns the way to change the history of this log. Each call commits only if the database still has all that
 	// the earlier ones, Load and Compact have written or seen. Otherwise the log fails.
 	EditHistory() archive.Editor
+
+	// Roster returns the instances that use the database.
+	Roster() Roster
+
+	// LessorRole returns the role of the instance that expires leases, whether or not this one has it.
+	LessorRole() LessorRole
+
+	// Outage returns how long the database has not answered, or 0 if it answers.
+	Outage() time.Duration
+}
+
+// LessorRole is the lessor's role on a shared database.
+type LessorRole interface {
+	deadlines.Keeper
+	duty.Instance
 }
 
 // Server is the server that has opened a datastore, as the datastore sees it.

@@ -30,7 +30,7 @@ func TestRefusedScan(t *testing.T) {
 		l := &Log{Life: sharedlog.NewLife(nil), Config: Config{Errors: loginErrors{}, Monitor: new(SettingsMonitor), Hosts: new(hostselect.Selector)}}
 		l.seen.Epoch = 1
 		err := l.scanError(t.Context(), cause)
-		if got := strings.Join(l.Roster(RosterSQL{}).Warnings(), "\n"); strings.Contains(got, cause.Error()) != want {
+		if got := strings.Join(l.Roster().Warnings(), "\n"); strings.Contains(got, cause.Error()) != want {
 			t.Errorf("%v: got the warning %q", err, got)
 		} else if want && strings.Contains(got, "new connections") == errors.Is(cause, errThrottled) {
 			t.Errorf("%v: the warning names the wrong limit: %q", err, got)

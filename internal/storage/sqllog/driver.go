@@ -15,14 +15,15 @@ import (
 
 // Config is what a driver supplies.
 type Config struct {
-	Pool    Pool
-	Hosts   *hostselect.Selector // the one that Pool's connections use
-	Monitor *SettingsMonitor     // the one that checks them
-	Errors  Errors
-	Commits Commits
-	SQL     SQL
-	Steps   StepSQL
-	History HistorySQL
+	Pool     Pool
+	Hosts    *hostselect.Selector // the one that Pool's connections use
+	Monitor  *SettingsMonitor     // the one that checks them
+	Errors   Errors
+	Commits  Commits
+	SQL      SQL
+	Steps    StepSQL
+	Statuses RosterSQL
+	History  HistorySQL
 
 	Database string // names the database in errors; contains no secret
 	Logger   *logrus.Entry

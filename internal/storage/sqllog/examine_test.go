@@ -21,7 +21,7 @@ import (
 
 func (d database) loadRoster(t *testing.T, url string) driver.Roster {
 	t.Helper()
-	return d.load(t, url, sharedtest.Quiet()).(interface{ Roster() driver.Roster }).Roster()
+	return d.load(t, url, sharedtest.Quiet()).(driver.SharedLog).Roster()
 }
 
 // examines waits for a warning with this text, or for none if it is empty. It returns the advised statement.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/patience"
 	"github.com/keelson-io/keelson/pkg/archive"
@@ -44,6 +45,8 @@ type Operations interface {
 	Size() eventlog.Size
 	Name(ctx context.Context) (string, error)
 	EditHistory() archive.Editor
+	Roster() driver.Roster
+	LessorRole() driver.LessorRole
 	Close() error
 
 	Lead(ctx context.Context, run func(context.Context) error) error

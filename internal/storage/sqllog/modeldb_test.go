@@ -133,8 +133,9 @@ func (db *modelDB) open() *sqllog.Log {
 			Counters: "Counters", Load: "Load", Missing: "Missing", Batches: "Batches", Size: "Size", LockHead: "LockHead", NewEpoch: "NewEpoch",
 			Name: "Name", Behind: "Behind", DeleteFuture: "Nothing", Leave: "Leave", Mark: "Mark",
 		},
-		Steps:   sqllog.StepSQL{Read: "ReadStep", Count: "CountStep", Prune: "Nothing"},
-		History: sqllog.HistorySQL{Clear: "Nothing", List: "ListBlobs", Delete: "DeleteBlob"},
+		Steps:    sqllog.StepSQL{Read: "ReadStep", Count: "CountStep"},
+		Statuses: sqllog.RosterSQL{Prune: "Nothing"},
+		History:  sqllog.HistorySQL{Clear: "Nothing", List: "ListBlobs", Delete: "DeleteBlob"},
 	}
 	log := sqllog.New(cfg)
 	p.instance = log.Instance

@@ -8,8 +8,6 @@ import (
 	"github.com/keelson-io/keelson/internal/lessor/duty"
 )
 
-var _ duty.Instance = roster{}
-
 // notePrefix begins the rows of the roster's table that have a duty.Note. No instance has such a name, so
 // status ignores them.
 const notePrefix = "duty/"

@@ -10,7 +10,7 @@ import (
 )
 
 // RosterSQL has the statements of a Roster. The table for the facts is created if it is missing,
-// so it needs no new schema version, and a server works without it.
+// so it needs no new schema version, and a server serves without it.
 type RosterSQL struct {
 	Reports string // -> instance, records behind, seconds since its report, whether it is the lessor
 	Facts   string // -> instance, facts
@@ -33,8 +33,11 @@ func (l *Log) CreateOptional(ctx context.Context, q Querier, exists, create stri
 	}
 }
 
-// Roster returns the log's driver.Roster.
-func (l *Log) Roster(sql RosterSQL) driver.Roster { return roster{l, sql} }
+// Roster implements driver.SharedLog.
+func (l *Log) Roster() driver.Roster { return roster{l, l.Statuses} }
+
+// LessorRole implements driver.SharedLog.
+func (l *Log) LessorRole() driver.LessorRole { return roster{l, l.Statuses} }
 
 type roster struct {
 	log *Log

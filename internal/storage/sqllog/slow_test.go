@@ -14,7 +14,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/lessor/duty"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/heartbeat"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -224,7 +223,7 @@ func TestSlowHolderIsReported(t *testing.T) {
 	eachDeployment(t, func(t *testing.T, d database) {
 		t.Parallel()
 		log := d.load(t, d.url(d.name), sharedtest.Quiet())
-		self := log.(interface{ Roster() driver.Roster }).Roster().(duty.Instance)
+		self := log.(driver.SharedLog).LessorRole()
 		if self.Slow() {
 			t.Error("a new instance is slow")
 		}

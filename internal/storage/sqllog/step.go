@@ -26,10 +26,8 @@ import (
 
 // StepSQL has the statements of steps. The counters are rows of the roster's table.
 type StepSQL struct {
-	Read   string // position, name -> position of the head, epoch, batch id at that position, the counter or NULL
-	Count  string // name, counter
-	Create string // the table
-	Prune  string // deletes the rows that have not changed for an hour
+	Read  string // position, name -> position of the head, epoch, batch id at that position, the counter or NULL
+	Count string // name, counter
 }
 
 const (
@@ -65,7 +63,7 @@ func (l *Log) step(ctx context.Context, timeout time.Duration, fn func(context.C
 			if !errors.Is(err, errNoCounter) || !l.Errors.Class(err).NoTables {
 				return err
 			}
-			if err := c.Exec(ctx, l.Steps.Create); err != nil {
+			if err := c.Exec(ctx, l.Statuses.Create); err != nil {
 				return l.Unavailable(cannotCreate("status", err))
 			}
 			return l.tryStep(ctx, c, fn)
@@ -155,7 +153,7 @@ func (l *Log) commitLoad(ctx context.Context, q Querier) {
 
 // stepLoop makes empty steps until ctx ends. They notice a loss while there is nothing to do, and keep the counter from being pruned.
 func (l *Log) stepLoop(ctx context.Context) {
-	l.bestEffort(ctx, l.Steps.Prune) // else the next instance does it
+	l.bestEffort(ctx, l.Statuses.Prune) // else the next instance does it
 	l.Repeat(ctx, stepInterval, func(ctx context.Context) {
 		_ = l.step(ctx, l.Timeout, func(context.Context, Conn) error { return nil }) // the jobs that need steps report errors
 	})

@@ -19,8 +19,6 @@ func newTerm() int64 {
 	return first + rand.Int64N(last-first)
 }
 
-var _ deadlines.Keeper = roster{}
-
 // Term returns the term of the latest claim that has taken the role.
 func (r roster) Term(context.Context) (deadlines.Term, error) {
 	return *cmp.Or(r.log.term.Load(), new(deadlines.Term)), nil

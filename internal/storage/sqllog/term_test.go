@@ -20,7 +20,7 @@ type lessor struct {
 
 func (d database) lessor(t *testing.T) lessor {
 	log := d.load(t, d.url(d.name), testaid.NoLog())
-	return lessor{log.(interface{ Roster() driver.Roster }).Roster().(deadlines.Keeper), log.(driver.Log)}
+	return lessor{log.(driver.SharedLog).LessorRole(), log.(driver.Log)}
 }
 
 // during calls fn in one term of l.

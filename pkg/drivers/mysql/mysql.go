@@ -108,7 +108,7 @@ func newLog(set *settings, opt Options) *Log {
 			NewLessor: "INSERT INTO `" + set.database + "`.keelson_lessor VALUES (1, '', UTC_TIMESTAMP(6), 0)",
 			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},
-		Steps: stepSQL, History: historySQL,
+		Steps: stepSQL, Statuses: rosterSQL, History: historySQL,
 		Logger: logger, Actions: opt.Actions,
 		Database: set.String(), Timeout: opt.Timeout, Conns: set.conns, ScanStarts: sqllog.MaxScans, DeleteRows: 500,
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,

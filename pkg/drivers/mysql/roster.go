@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -18,6 +17,3 @@ var rosterSQL = sqllog.RosterSQL{
 	Put:    "INSERT INTO keelson_status VALUES (?, ?, UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE facts = VALUES(facts), at = VALUES(at)",
 	Prune:  "DELETE FROM keelson_status WHERE at < UTC_TIMESTAMP(6) - INTERVAL 1 HOUR",
 }
-
-// Roster returns the instances on the log's database, for keelson status.
-func (l *Log) Roster() driver.Roster { return l.core.Roster(rosterSQL) }

@@ -9,9 +9,7 @@ import (
 var stepSQL = sqllog.StepSQL{
 	Read: "SELECT position, epoch, (" + selectBatch + "), (SELECT facts FROM keelson_status WHERE instance = ?)" +
 		" FROM keelson_log WHERE seq = 0",
-	Count:  rosterSQL.Put,
-	Create: rosterSQL.Create,
-	Prune:  rosterSQL.Prune,
+	Count: rosterSQL.Put,
 }
 
 func (c conn) Durably(ctx context.Context, fn func() error) error {

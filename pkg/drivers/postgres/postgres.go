@@ -140,7 +140,7 @@ func newLog(set *settings, opt Options) *Log {
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},
-		Steps: stepSQL, History: historySQL,
+		Steps: stepSQL, Statuses: rosterSQL, History: historySQL,
 		Logger: logger, Actions: opt.Actions,
 		Database: set.String(), Timeout: opt.Timeout, Conns: conns - maxFlushes(conns) + 1, DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock

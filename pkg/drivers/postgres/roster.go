@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -23,6 +22,3 @@ var rosterSQL = sqllog.RosterSQL{
 	// Naming all columns makes it fail on another program's table of this name.
 	Prune: "DELETE FROM keelson.status WHERE at < now() - interval '1 hour' RETURNING instance, facts IS NULL, " + unawaited,
 }
-
-// Roster returns the instances on the log's schema, for keelson status.
-func (l *Log) Roster() driver.Roster { return l.core.Roster(rosterSQL) }

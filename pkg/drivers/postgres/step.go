@@ -11,9 +11,7 @@ var stepSQL = sqllog.StepSQL{
 	Read: `SELECT h.position, h.epoch, (SELECT batch FROM keelson.log WHERE position = $1 AND batch IS NOT NULL),
 			(SELECT facts FROM keelson.status WHERE instance = $2)
 		FROM keelson.head h WHERE h.id = 1`,
-	Count:  putStatus + awaited,
-	Create: rosterSQL.Create,
-	Prune:  rosterSQL.Prune,
+	Count: putStatus + awaited,
 }
 
 func (c conn) Durably(ctx context.Context, fn func() error) error {
