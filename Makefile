@@ -5,7 +5,7 @@ include common.mk
 MODULE  := github.com/keelson-io/keelson
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
-LDFLAGS := -s -w -X $(MODULE)/pkg/version.version=$(VERSION) -X $(MODULE)/pkg/version.commit=$(COMMIT)
+LDFLAGS := -s -w -X $(MODULE)/internal/base/version.version=$(VERSION) -X $(MODULE)/internal/base/version.commit=$(COMMIT)
 
 # SQLite, translated from C, manages its own memory, in which the race detector finds
 # nothing. So its code is built without the detector, which would take half of the time.
@@ -35,7 +35,7 @@ demo: build ## try undo and the web UI on a made-up incident
 # reads the tag as a version of etcd, and ignores the part after the underscore.
 IMAGE ?= bin/keelson-image.tar
 IMAGE_REPOSITORY ?= localhost/keelson
-IMAGE_TAG ?= $(shell sed -n 's/^const Etcd = "\(.*\)"/\1/p' pkg/version/version.go)_keelson-$(VERSION)
+IMAGE_TAG ?= $(shell sed -n 's/^const Etcd = "\(.*\)"/\1/p' internal/base/version/version.go)_keelson-$(VERSION)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 KINE_IMAGE = $(basename $(IMAGE))-kine.tar
 PACK_IMAGE = cd image && go run . -programs $(CURDIR)/bin/image -license $(CURDIR)/LICENSE \
@@ -103,7 +103,7 @@ stress: ## repeat the tests changed since BASE (HEAD) COUNT (20) times under CPU
 	$(AS_BUILT) .ci/stress $(or $(BASE),HEAD) $(or $(COUNT),20)
 
 # test/dashboard compiles Grafana's SDK, and test/embedding all of kine. The jobs that test them lint them.
-LINT_MODULES ?= . test test/harness test/api test/apiserver pkg/object/generate bench image
+LINT_MODULES ?= . test test/harness test/api test/apiserver internal/kube/object/generate bench image
 
 # In one workspace, the dependencies that the modules share are analyzed once. A single module gets none,
 # because a workspace also loads the old genproto that kine's dependencies name.
@@ -153,11 +153,11 @@ fuzz-short: ## run each fuzz target for FUZZTIME
 
 .PHONY: kubernetes-table
 kubernetes-table: ## regenerate the table of Kubernetes' kinds
-	cd pkg/object/generate && go run . ../table.json.gz
+	cd internal/kube/object/generate && go run . ../table.json.gz
 
 .PHONY: reference
 reference: ## generate the manual's lists of commands, settings, status codes, automatic actions and metrics from the code
-	go test ./pkg/cmd ./internal/health ./internal/automatic -run '^TestReference$$' -update
+	go test ./internal/cli/root ./internal/health ./internal/automatic -run '^TestReference$$' -update
 	cd test && go test ./monitoring -run '^TestPrometheus$$' -update
 
 MDBOOK_VERSION := 0.5.2
@@ -197,7 +197,7 @@ proto: ## regenerate the code of keelson's own gRPC service; needs protoc
 	go build -o $(KEELSON_CACHE)/bin/ google.golang.org/protobuf/cmd/protoc-gen-go
 	cd / && GOBIN=$(KEELSON_CACHE)/bin GOFLAGS=-mod=mod go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.0
 	PATH="$(KEELSON_CACHE)/bin:$$PATH" protoc --go_out=. --go_opt=paths=source_relative \
-		--go-grpc_out=. --go-grpc_opt=paths=source_relative pkg/historypb/*.proto
+		--go-grpc_out=. --go-grpc_opt=paths=source_relative internal/history/historypb/*.proto
 
 test-%: ## run a suite against real programs; make -C test lists them
 	$(MAKE) -C test $(WITH_$*) $*

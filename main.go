@@ -5,9 +5,9 @@ import (
 	"os"
 	_ "time/tzdata" // containers have no time zones
 
-	"github.com/keelson-io/keelson/pkg/cmd"
+	"github.com/keelson-io/keelson/internal/cli/root"
 )
 
 func main() {
-	os.Exit(cmd.Execute(os.Args[1:]))
+	os.Exit(root.Execute(os.Args[1:]))
 }

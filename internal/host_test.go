@@ -14,10 +14,10 @@ func TestOneWayToTheMachine(t *testing.T) {
 	direct := regexp.MustCompile(`os\.(Hostname|Getpid)\b|net\.(Interface(Addr)?s|(Dial|Listen)(Unix\w*|TCP|UDP|Packet|Timeout)?)\(|` +
 		`new\(net\.(Dialer|ListenConfig)\)|&net\.(Dialer|ListenConfig)\b|"os/signal"`)
 	exempt := regexp.MustCompile(`test/|/testaid/|/demo/|_test.go|base/system/` +
-		`|pkg/cmd/cmd.go` + // Execute takes the signals
+		`|internal/cli/root/cmd.go` + // Execute takes the signals
 		`|pkg/drivers/postgres/` + // databases are always reached from the real machine
 		`|pkg/drivers/sqlite/lock.go|storage/repair/install.go` + // they name the real process that holds a file
-		`|pkg/listen/selfsigned.go`) // the signature is released
+		`|internal/net/listen/selfsigned.go`) // the signature is released
 	for pkg := range pictured(t) {
 		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
 		for _, name := range slices.DeleteFunc(files, exempt.MatchString) {

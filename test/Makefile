@@ -77,7 +77,7 @@ deb: ## build the deb and the archive, unpack them, and run their program
 	$(GOTEST) ./packages
 
 object: ## compare the output for all kinds of Kubernetes objects with kubectl's own code
-	cd ../pkg/object/generate && $(GOTEST) .
+	cd ../internal/kube/object/generate && $(GOTEST) .
 
 bench: ## test the code of the benchmarks
 	cd ../bench && $(GOTEST) ./...

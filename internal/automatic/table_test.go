@@ -51,40 +51,40 @@ func TestEachJobHasOneRow(t *testing.T) {
 var twins = map[jobs.Job]string{
 	jobs.SlowLeader:       "pkg/raftlog TestSlowClusterSimulation",                      // all nodes are slow
 	jobs.FullLeader:       "test/cluster TestFullLeaderStays",                           // all disks are full
-	jobs.DamagedLeader:    "pkg/cluster TestDamagedLeaderSwitch",                        // the damage is on a follower
-	jobs.StoppingLeader:   "pkg/cluster TestClusterStopsWithoutMajority",                // nobody can take over
-	jobs.StuckDuties:      "internal/lessor/duty TestHandovers",                         // the work fails on all servers
-	jobs.PromoteLearner:   "pkg/cluster TestClusterGrows",                               // an operator has added the learner
-	jobs.ReplaceMember:    "pkg/cluster TestJoinChecksAddress",                          // the member is still running
-	jobs.NewAddress:       "pkg/cluster TestCopiedAndMovedNode",                         // a copy of the member answers
-	jobs.DeletedNode:      "pkg/cluster TestDeletedNodesOfRunningMachines",              // the Node comes back
-	jobs.Rejoin:           "pkg/cluster TestRetiredMachineReturns",                      // a retired machine is switched on
+	jobs.DamagedLeader:    "internal/cluster TestDamagedLeaderSwitch",                   // the damage is on a follower
+	jobs.StoppingLeader:   "internal/cluster TestClusterStopsWithoutMajority",           // nobody can take over
+	jobs.StuckDuties:      "internal/lease/duty TestHandovers",                          // the work fails on all servers
+	jobs.PromoteLearner:   "internal/cluster TestClusterGrows",                          // an operator has added the learner
+	jobs.ReplaceMember:    "internal/cluster TestJoinChecksAddress",                     // the member is still running
+	jobs.NewAddress:       "internal/cluster TestCopiedAndMovedNode",                    // a copy of the member answers
+	jobs.DeletedNode:      "internal/cluster TestDeletedNodesOfRunningMachines",         // the Node comes back
+	jobs.Rejoin:           "internal/cluster TestRetiredMachineReturns",                 // a retired machine is switched on
 	jobs.DeadSessions:     "internal/storage/sqllog TestLargeRequest",                   // a live server needs long
 	jobs.StartupRestore:   "internal/backup TestRestoreIfEmptyWaitsForDataVolume",       // the volume is not mounted yet
 	jobs.Lineage:          "internal/simulation TestRegressions",                        // a test restore has run elsewhere
-	jobs.Backup:           "pkg/backup TestClockStepExpiresNothing",                     // the clock jumps
+	jobs.Backup:           "internal/backup/scheduled TestClockStepExpiresNothing",      // the clock jumps
 	jobs.ContinuousBackup: "internal/backup TestDrillLeavesBackupAlone",                 // a test restore has the same settings
 	jobs.BackupKeeper:     "internal/backup/continuous TestClockFarAheadExpiresNothing", // the clock is wrong
-	jobs.AutoCompaction:   "pkg/compactor TestPeriodicRetriesAndRests",                  // time passes without writes
-	jobs.CompactEarly:     "pkg/store TestCompactEarlyKeepsRecentRevisions",             // clients still need the versions
-	jobs.History:          "pkg/archive TestClockStepExpiresNothing",                    // the clock jumps
-	jobs.Backfill:         "pkg/archive TestBackfillKeepsPurges",                        // the missing versions were purged
+	jobs.AutoCompaction:   "internal/store/compactor TestPeriodicRetriesAndRests",       // time passes without writes
+	jobs.CompactEarly:     "internal/store TestCompactEarlyKeepsRecentRevisions",        // clients still need the versions
+	jobs.History:          "internal/history/archive TestClockStepExpiresNothing",       // the clock jumps
+	jobs.Backfill:         "internal/history/archive TestBackfillKeepsPurges",           // the missing versions were purged
 	jobs.Purge:            "internal/cli/inspect TestMirroredPurge",                     // the record is another cluster's
-	jobs.LeaseExpiry:      "pkg/lease TestOnlyTheClockExpires",                          // the wall clock jumps
-	jobs.LeaseClaim:       "pkg/lease TestTakeover",                                     // the database was away
-	jobs.DiskSpace:        "pkg/space TestAlarm",                                        // the space comes back
+	jobs.LeaseExpiry:      "internal/lease TestOnlyTheClockExpires",                     // the wall clock jumps
+	jobs.LeaseClaim:       "internal/lease TestTakeover",                                // the database was away
+	jobs.DiskSpace:        "internal/storage/space TestAlarm",                           // the space comes back
 	jobs.QuotaAlarm:       "internal/cli/status TestStatusOfQuotaAndAlarms",             // somebody else has raised the alarm
-	jobs.CorruptCheck:     "pkg/cluster TestClusterUncompared",                          // a node does not answer
+	jobs.CorruptCheck:     "internal/cluster TestClusterUncompared",                     // a node does not answer
 	jobs.Witness:          "pkg/raftlog TestWitnessSlowPeer",                            // the other node is only slow
 	jobs.Relay:            "test/cluster TestSharedStallEndsNoWatch",                    // all nodes stall
-	jobs.Rivals:           "pkg/cluster TestLeftoverClusterSize",                        // the other node is the stray one
+	jobs.Rivals:           "internal/cluster TestLeftoverClusterSize",                   // the other node is the stray one
 	jobs.InheritSettings:  "internal/cli/serve TestGrow",                                // the node has its own settings
-	jobs.HostChoice:       "internal/storage/hostselect TestRestartOfNewPrimary",        // the primary restarts
+	jobs.HostChoice:       "internal/storage/sqllog/hostselect TestRestartOfNewPrimary", // the primary restarts
 	jobs.Reopen:           "pkg/embed TestPostgresTrouble",                              // the database restarts without a loss
 	jobs.FileCheck:        "pkg/drivers/sqlite TestFilesTouched",                        // a backup program visits the files
 	jobs.KineWatch:        "internal/migrate/takeover TestWatchOutlastsOutage",          // the database is away
 	jobs.Sockets:          "pkg/embed TestSocketLeftAlone",                              // another server has the path
-	jobs.Certificates:     "pkg/listen TestHalfWrittenFiles",                            // a renewal is in progress
+	jobs.Certificates:     "internal/net/listen TestHalfWrittenFiles",                   // a renewal is in progress
 	jobs.Heartbeat:        "internal/health/ping TestDelivery",                          // a redirect delivers the ping
 }
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/cli/root"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/cmd"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 )
 
 func TestContinuousRestoreKeepsOwner(t *testing.T) {
@@ -164,7 +164,7 @@ func TestInterruptBlamesNoStorage(t *testing.T) {
 	cancel()
 	for _, command := range []string{"snapshot restore --data-dir=" + p.dir + "/new ", "snapshot status ", "get cm --from=", "undelete cm --from="} {
 		var out strings.Builder
-		if code := cmd.Run(ctx, strings.Fields(command+location), nil, &out, &out); code == clitest.ExitOK || !strings.Contains(out.String(), "keelson: interrupted") {
+		if code := root.Run(ctx, strings.Fields(command+location), nil, &out, &out); code == clitest.ExitOK || !strings.Contains(out.String(), "keelson: interrupted") {
 			t.Errorf("%s: exit code %d: %s", command, code, &out)
 		}
 	}

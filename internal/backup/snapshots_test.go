@@ -10,11 +10,11 @@ import (
 	_ "time/tzdata"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
 // TestKilledInABackup kills the server while it writes a backup: no incomplete file may

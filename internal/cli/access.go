@@ -11,18 +11,18 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // AccessFlags configure how to read locations and connect to servers.
@@ -176,7 +176,7 @@ func (a *AccessFlags) OpenS3(ctx context.Context, cmd Caller, p Location) (*etcd
 	bar.Wait = p.StartWait(ctx)
 	defer bar.End()
 	var file *os.File
-	err = backup.Fetch(ctx, p.Address, opt, func(size int64) (io.Writer, error) {
+	err = scheduled.Fetch(ctx, p.Address, opt, func(size int64) (io.Writer, error) {
 		var err error
 		file, err = a.TempDir.File(size)
 		return paced.NewWriter(file), err
@@ -234,7 +234,7 @@ func WarnIfPassword(cmd *cobra.Command, text, instead string) {
 	endpoint := strings.TrimPrefix(text, KinePrefix)
 	_, rest, _ := strings.Cut(endpoint, "://")
 	userinfo, _, ok := strings.Cut(rest, "@")
-	if ok && strings.Contains(userinfo, ":") || drivers.HasSecret(endpoint) {
+	if ok && strings.Contains(userinfo, ":") || registry.HasSecret(endpoint) {
 		Warnf(cmd, "every user of this machine can see the password in the process list (ps): remove it, and use %s, PGPASSFILE or MYSQL_PWD", instead)
 	}
 }

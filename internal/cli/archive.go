@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/paced"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 )
 
 var gzipMagic, zipMagic = []byte("\x1f\x8b"), []byte("PK\x03\x04")

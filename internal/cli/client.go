@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 )
 
 // ElectionWait is how long read-only commands wait for a leader before they fall back to a

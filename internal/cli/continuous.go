@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // FindBackups looks for backups at a location. It finds none if that is a single file or object.
@@ -101,7 +101,7 @@ func isObject(ctx context.Context, url string) (exists bool) {
 	if err != nil {
 		return false
 	}
-	_ = backup.Fetch(ctx, url, opt, func(int64) (io.Writer, error) {
+	_ = scheduled.Fetch(ctx, url, opt, func(int64) (io.Writer, error) {
 		exists = true
 		return nil, io.EOF // skips the download
 	}, nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -64,9 +64,9 @@ func (d *DataFlags) Location(cmd Caller, environ []string) (Location, error) {
 		return Location{}, config.Usagef("--data-dir names a directory, but KEELSON_DATASTORE or the configuration file selects other data: to use the directory, add --datastore=sqlite; to use the other data, leave out --data-dir")
 	}
 	if database == "" {
-		return DataLocation(drivers.Directory(dir)), nil
+		return DataLocation(registry.Directory(dir)), nil
 	}
-	if typed && drivers.HasSecret(database) {
+	if typed && registry.HasSecret(database) {
 		Warnf(cmd, "%s", PasswordWarning(database))
 	}
 	return datastoreLocation(database)
@@ -75,7 +75,7 @@ func (d *DataFlags) Location(cmd Caller, environ []string) (Location, error) {
 // PasswordWarning returns the warning about a password in url, the value of --datastore.
 func PasswordWarning(url string) string {
 	file := "PGPASSFILE"
-	if d := drivers.Find(url); d != nil && d.Schemes()[0] == "mysql" {
+	if d := registry.Find(url); d != nil && d.Schemes()[0] == "mysql" {
 		file = "the URL's password-file"
 	}
 	return "every user of this machine can see the database's password in the process list (ps): remove it from --datastore, " +

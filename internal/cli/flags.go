@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
-// This file has the flags that mean the same in every command. TestHabits in pkg/cmd says which commands need them.
+// This file has the flags that mean the same in every command. TestHabits in internal/cli/root says which commands need them.
 
 // AddOutput adds -o, with json and further formats. format is empty for text.
 func AddOutput(cmd *cobra.Command, format *string, more ...string) {

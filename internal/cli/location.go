@@ -10,19 +10,19 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // Kind is the kind of data at a location.
@@ -78,7 +78,7 @@ func ParseLocation(text string) (Location, error) {
 	if kineMySQL.MatchString(text) {
 		return Location{Kind: KindKine, Address: text}, nil
 	}
-	if drivers.IsURL(text) {
+	if registry.IsURL(text) {
 		return datastoreLocation(text)
 	}
 	scheme, rest, isURL := strings.Cut(text, "://")
@@ -94,7 +94,7 @@ func ParseLocation(text string) (Location, error) {
 		return diskLocation(rest)
 	}
 	return Location{}, config.Usagef("%s://… is an unknown type of place: name a file or a directory, or use %s, kine:postgres, kine:mysql, http, https, unix, unixs or s3",
-		scheme, strings.Join(drivers.Schemes(), ", "))
+		scheme, strings.Join(registry.Schemes(), ", "))
 }
 
 // hostAndPort matches the addresses without a scheme that etcdctl accepts.
@@ -113,7 +113,7 @@ func ParseSource(text string) (Location, error) {
 
 // datastoreLocation returns the location for a datastore's URL or bare scheme.
 func datastoreLocation(text string) (Location, error) {
-	data, err := drivers.Find(text).Place(text, "")
+	data, err := registry.Find(text).Place(text, "")
 	if err != nil {
 		return Location{}, config.Usagef("%s", err)
 	}
@@ -144,7 +144,7 @@ func diskLocation(path string) (Location, error) {
 	}
 	if err != nil || !info.IsDir() {
 		if errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(path, string(filepath.Separator)) {
-			return DataLocation(drivers.Directory(path)), nil
+			return DataLocation(registry.Directory(path)), nil
 		}
 		if err == nil && !info.Mode().IsRegular() { // opening it could wait forever
 			return Location{}, config.Usagef("%s is neither a file nor a directory", path)
@@ -152,7 +152,7 @@ func diskLocation(path string) (Location, error) {
 		if !kine.IsFile(path) { // SQLite's
 			return Location{Kind: KindFile, Address: path}, nil
 		}
-		if data := drivers.OfFile(path); data != nil {
+		if data := registry.OfFile(path); data != nil {
 			return DataLocation(data), nil
 		}
 		return Location{Kind: KindKine, Address: path}, nil
@@ -166,7 +166,7 @@ func diskLocation(path string) (Location, error) {
 		}
 		return Location{Kind: KindKine, Address: file}, nil
 	}
-	return DataLocation(drivers.Directory(path)), nil
+	return DataLocation(registry.Directory(path)), nil
 }
 
 // String returns the location without its password.

@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/health/probe"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 // The address of a server without settings. Without a scheme, certificate flags turn on TLS, as in etcdctl.

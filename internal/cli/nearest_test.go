@@ -14,9 +14,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 // TestNearestServer: only a keelson at the usual address that may be the packaged service comes before its socket.

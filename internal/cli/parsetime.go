@@ -12,7 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // TimeFormats describes the values of --at.

@@ -11,9 +11,9 @@ import (
 	"github.com/mattn/go-isatty"
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/pkg/printable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // records is the unit that is counted, unless bytes are.

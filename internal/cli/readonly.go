@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
 )
 
 // ReadOnly wraps a command that changes nothing, so a signal may interrupt it at any time.

@@ -10,9 +10,9 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 type s3Key struct{}

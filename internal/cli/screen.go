@@ -13,7 +13,7 @@ import (
 	"golang.org/x/term"
 	"golang.org/x/text/width"
 
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
 )
 
 // Color is an ANSI color code. The zero value is the terminal's default.

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // synonyms are words that people try for a command.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 var errUnsupported = errors.New("the demo's stand-in for the API server supports only what undo and undelete need")

@@ -13,8 +13,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // cluster stores objects roughly as kube-apiserver does. It validates nothing, and has no controllers.

@@ -18,8 +18,8 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 const welcome = `

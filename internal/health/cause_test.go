@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
 // TestCause: a failed call is classified alike by this server's code, and by an older server's message.

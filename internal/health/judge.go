@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // The limits beyond which there is a problem. docs/status.md lists them.

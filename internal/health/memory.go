@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
 )
 
 // MemoryNeeded is the memory limit that would be enough while memory is short, and 0 otherwise.

@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/pkg/auth"
 )
 
 // Origin says where a server's data comes from.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/internal/lessor/duty"
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/lease/duty"
 )
 
 // slowSync is the limit for three syncs in a row. docs/status.md lists it.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/lessor/duty"
+	"github.com/keelson-io/keelson/internal/lease/duty"
 )
 
 func TestJudgeProgress(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // Line is one fact about the whole datastore.

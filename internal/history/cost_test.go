@@ -6,17 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
-	"github.com/keelson-io/keelson/internal/kube/webdata"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/aged"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/web"
+	"github.com/keelson-io/keelson/internal/web"
+	"github.com/keelson-io/keelson/internal/web/webdata"
 )
 
 // counted notes which segments are read.
@@ -65,7 +65,7 @@ func TestCost(t *testing.T) {
 	ctx, cfg := t.Context(), config(t)
 	day, err := aged.Generate(ctx, cfg, aged.Small)
 	testaid.Must(t, err)
-	src, err := drivers.Directory(cfg.DataDir).Source(ctx, snapshot.Aside{}, cfg.Logger)
+	src, err := registry.Directory(cfg.DataDir).Source(ctx, snapshot.Aside{}, cfg.Logger)
 	testaid.Must(t, err)
 	blobs := &counted{Blobs: archive.InDirectory(cfg.DataDir), names: make(map[string]bool)}
 	r, err := past.WithArchive(ctx, past.OfSource(src, snapshot.Aside{}, nil), blobs, snapshot.Aside{})

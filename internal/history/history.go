@@ -14,9 +14,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/historypb"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 // windowSize is about how many versions one call returns, at most. Tests change it.

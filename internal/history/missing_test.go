@@ -3,7 +3,7 @@ package history
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 func TestFillStatusRuns(t *testing.T) {

@@ -3,8 +3,8 @@ package history
 import (
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/pkg/historypb"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 // detail says how much of a version is sent.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"unique"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/historypb"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 // A history is short up to these limits.

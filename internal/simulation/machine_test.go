@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/cmd"
+	"github.com/keelson-io/keelson/internal/cli/root"
 )
 
 // As in the package's unit.
@@ -243,7 +243,7 @@ func (m *machine) spawn(main func(*process)) *process {
 }
 
 func (p *process) keelson(args []string, out io.Writer) (code int) {
-	return cmd.Run(cli.WithHost(p.ctx, system.On(p)), args, nil, out, out)
+	return root.Run(cli.WithHost(p.ctx, system.On(p)), args, nil, out, out)
 }
 
 func (p *process) Hostname() string { return p.name }

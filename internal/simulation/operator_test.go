@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 const (
@@ -461,7 +461,7 @@ func (w *world) recover() bool {
 		w.fail(ruleTolerance, "the cluster could lose %d, has lost %d, and serves nothing", w.tolerates, w.destroyed)
 	}
 	candidates := w.with(wanted)
-	hasData := func(m *machine) bool { return len(drivers.Members(m.dataDir())) > 0 }
+	hasData := func(m *machine) bool { return len(registry.Members(m.dataDir())) > 0 }
 	if slices.ContainsFunc(candidates, hasData) {
 		candidates = slices.DeleteFunc(candidates, func(m *machine) bool { return !hasData(m) })
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
-	"github.com/keelson-io/keelson/pkg/cmd"
-	"github.com/keelson-io/keelson/pkg/version"
+	"github.com/keelson-io/keelson/internal/base/version"
+	"github.com/keelson-io/keelson/internal/cli/root"
 )
 
 func main() {
@@ -26,7 +26,7 @@ func main() {
 		date := time.Unix(seconds, 0).UTC()
 		header.Date = &date
 	}
-	root := cmd.New()
+	root := root.New()
 	escapeFlags(root)
 	if err := doc.GenManTree(root, header, os.Args[1]); err != nil {
 		log.Fatalf("man: %v", err)

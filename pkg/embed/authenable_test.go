@@ -13,10 +13,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 const (

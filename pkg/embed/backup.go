@@ -13,8 +13,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/storage/registry"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // DefaultSnapshotRetention is how many backups are kept.
@@ -45,7 +45,7 @@ func (s *settings) resolveBackup() (err error) {
 
 // restoreIfEmpty leaves the decision to a cluster node, which may have to join the others instead.
 func (s *settings) restoreIfEmpty(ctx context.Context) error {
-	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty && drivers.StartsAsNode(dir, &s.data) {
+	if dir := s.place.Directory(); dir != "" && s.Backup.RestoreIfEmpty && registry.StartsAsNode(dir, &s.data) {
 		s.data.Restore, s.data.FindBackup = s.backups.Restore, s.backups.FindBackup
 		return nil
 	}

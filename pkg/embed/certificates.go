@@ -10,12 +10,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 // certInterval is how often certificate files are looked at when no connection does.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 )
 
 // TestCertificateExpiry: the metrics show when the certificates in use expire, the

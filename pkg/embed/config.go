@@ -15,20 +15,20 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/service"
-	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/base/memlimit"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/health/ping"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/compactor"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/memlimit"
+	"github.com/keelson-io/keelson/internal/storage/registry"
+	"github.com/keelson-io/keelson/internal/store"
+	"github.com/keelson-io/keelson/internal/store/compactor"
 	"github.com/keelson-io/keelson/pkg/server"
-	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // The defaults, etcd's where etcd has the setting.
@@ -351,7 +351,7 @@ func (s *settings) resolveActions() (err error) {
 }
 
 func (s *settings) resolveData() (err error) {
-	if drivers.IsURL(s.DataDir) { // errors and the log name the directory
+	if registry.IsURL(s.DataDir) { // errors and the log name the directory
 		return errors.New("--data-dir takes a directory: use --datastore for the URL of a database")
 	}
 	dir, err := filepath.Abs(s.DataDir)
@@ -363,10 +363,10 @@ func (s *settings) resolveData() (err error) {
 		return err
 	}
 	if s.etcd != "" {
-		s.place = drivers.Directory(dir)
+		s.place = registry.Directory(dir)
 		return nil
 	}
-	s.place, err = drivers.Place(s.Datastore, dir)
+	s.place, err = registry.Place(s.Datastore, dir)
 	return err
 }
 

@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/pkg/server"
-	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // errReopening is the answer while the data is opened again: nothing was

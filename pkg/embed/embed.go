@@ -16,15 +16,15 @@ import (
 	"github.com/sirupsen/logrus"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
-	"github.com/keelson-io/keelson/internal/format/clusterid"
+	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/gateway"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/gateway"
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/pkg/server"
 )
 

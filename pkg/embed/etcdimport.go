@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // findEtcd returns the directory with the data of an etcd that this server is to take
@@ -30,7 +30,7 @@ func (s *settings) findEtcd() (string, error) {
 		return "", nil
 	case etcddir.Is(s.DataDir):
 		return s.DataDir, nil
-	case s.etcdDefaultDir != "" && drivers.CheckBeside(s.DataDir, s.etcdDefaultDir) != nil:
+	case s.etcdDefaultDir != "" && registry.CheckBeside(s.DataDir, s.etcdDefaultDir) != nil:
 		return s.etcdDefaultDir, nil //nolint:nilerr // the error is that an etcd's data is there, and is wanted
 	}
 	return "", nil
@@ -146,5 +146,5 @@ func (s *settings) checkEtcdDefaultDir() error {
 	if s.etcdDefaultDir == "" || s.etcd != "" || s.place.Directory() == "" {
 		return nil
 	}
-	return drivers.CheckBeside(s.place.Directory(), s.etcdDefaultDir)
+	return registry.CheckBeside(s.place.Directory(), s.etcdDefaultDir)
 }

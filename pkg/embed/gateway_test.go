@@ -14,10 +14,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // postJSON sends a request to address, for as long as the test runs, and
@@ -40,7 +40,7 @@ func postJSON(t *testing.T, address string, config *tls.Config, path, body strin
 	}
 	resp, err := (&http.Client{Transport: transport, Timeout: 20 * time.Second}).Post(scheme+"://keelson"+path, "application/json", strings.NewReader(body))
 	if err != nil {
-		t.Fatalf("%s%s: %v", endpoint, path, err)
+		t.Fatalf("%s%s: %v", address, path, err)
 	}
 	t.Cleanup(func() {
 		_ = resp.Body.Close()

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/lease"
 	"github.com/keelson-io/keelson/internal/purge/purger"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/lease"
+	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/pkg/server"
-	"github.com/keelson-io/keelson/pkg/store"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // newHistory returns the archive of compacted versions, or nil if there must be none. A server
@@ -40,7 +40,7 @@ func (c clock) Now() time.Time {
 // A leftover flag is ignored.
 func (b *backend) aboutToForce() bool {
 	dir := b.set.place.Directory()
-	requested := dir != "" && memberfile.RequestIn(dir) == memberfile.Requested && drivers.IsNode(dir)
+	requested := dir != "" && memberfile.RequestIn(dir) == memberfile.Requested && registry.IsNode(dir)
 	return requested || b.set.Cluster.ForceNewCluster && !layout.Inspect(dir).ForceUsed
 }
 

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/listen"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // This file judges settings that are allowed but unwise. --check-config, the log at startup and keelson status
@@ -163,7 +163,7 @@ func (s *settings) judgeDatastore() (warnings []string) {
 	if k := s.Kine; k != nil { // before the takeover, the datastore is a stand-in
 		isShared = k.Endpoint != "" && !strings.HasPrefix(k.Endpoint, "sqlite://")
 	}
-	isNode := func() bool { return dir != "" && drivers.StartsAsNode(dir, &s.data) }
+	isNode := func() bool { return dir != "" && registry.StartsAsNode(dir, &s.data) }
 	if s.LazySync > 0 && (isShared || isNode()) {
 		warnings = append(warnings, "--lazy-sync has no effect, because only a single server on SQLite defers syncs: remove it")
 	}

@@ -16,12 +16,12 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
-	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 // KineConfig names the data of a kine. The first start takes it over, and kine fails on it from then on;

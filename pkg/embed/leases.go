@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
-	"github.com/keelson-io/keelson/pkg/lease"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/lease"
+	"github.com/keelson-io/keelson/internal/lease/deadlines"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // keeper returns the lessor's role, or nil if the datastore cannot tell who had it before.

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/space"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/listen"
+	"github.com/keelson-io/keelson/internal/storage/space"
 )
 
 // boundListener is a listener and its URL.

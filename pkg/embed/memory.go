@@ -4,8 +4,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/share"
 	"github.com/keelson-io/keelson/pkg/server"
-	"github.com/keelson-io/keelson/pkg/share"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
 

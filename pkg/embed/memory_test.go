@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/memlimit"
+	"github.com/keelson-io/keelson/internal/base/memlimit"
 )
 
 // TestMemoryBytes gives a server 128 MiB: the defaults become smaller, and what

@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/latency"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // newRegistry returns a registry with what is not the API's: the process, the

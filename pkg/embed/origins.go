@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
 // wildcard matches every host or origin, as in etcd.

@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 func (c *Config) ownProtection() (own protection.Own) {
@@ -35,8 +35,8 @@ func (c *Config) ownProtection() (own protection.Own) {
 
 // longerRetentions returns those whose loss would delete backups.
 func (c *Config) longerRetentions() (longer []protection.Setting) {
-	own, _ := backup.ParseRetention(c.Backup.Retention) // resolve has checked both
-	usual, _ := backup.ParseRetention(DefaultSnapshotRetention)
+	own, _ := scheduled.ParseRetention(c.Backup.Retention) // resolve has checked both
+	usual, _ := scheduled.ParseRetention(DefaultSnapshotRetention)
 	if own.Count == 0 || own.Count > usual.Count { // 0 is an age, or all
 		longer = append(longer, protection.SnapshotRetention)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 )
 
 // TestLostAuthEnableIsLogged: a failover or a restored dump can turn authentication off under a running server.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/gateway"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/gateway"
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/pkg/server"
 )
 

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // TestLeasesDuringOutage: clients get Unavailable, which they retry, and not the database's error.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/storage/headroom"
+	"github.com/keelson-io/keelson/internal/storage/space/headroom"
 )
 
 // spaceInterval is how often the quota's alarm and the disk are checked.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/listen"
 )
 
 func TestPeerAutoTLSWithCA(t *testing.T) {

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // This file lists what a server does by itself, by owner. automatic.Table describes each job. A node of a cluster adds
-// the list in pkg/cluster/tasks.go, and the backups have theirs in internal/backup/service.
+// the list in internal/cluster/tasks.go, and the backups have theirs in internal/backup/service.
 
 // tasks lists those that last until the shutdown.
 func (s *Server) tasks() []jobs.Task {

@@ -16,8 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // As a kube-apiserver and an operator with curl use it: mutual TLS for gRPC

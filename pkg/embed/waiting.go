@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
 // explainWaits answers HTTP on the client URLs while the server waits, with the reason in header, so that

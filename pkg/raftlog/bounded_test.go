@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestMarksOfSmallWrites: the Raft log is bounded also by writes that are slower

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
-	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/internal/base/durable"
 )
 
 // createWAL is wal.Create, which returns neither a WAL nor an error if the directory

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // CheckDatabaseWAL returns an eventlog.ErrCorrupt if SQLite's WAL in the data directory of a

@@ -37,7 +37,7 @@
 //
 // The simulation runs real nodes on a simulated clock, disk and network, with power cuts
 // and lost messages. Its clients call Append, or keep up to 16 batches in the pipeline.
-// It does not cover the gRPC transport or pkg/cluster. One seed determines a whole run,
+// It does not cover the gRPC transport or internal/cluster. One seed determines a whole run,
 // so a failure can be replayed:
 //
 //	KEELSON_SEED=162 go test ./pkg/raftlog -run 'Simulation$' -v

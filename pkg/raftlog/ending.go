@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // ending is whether the log takes calls, and why not.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/space"
 )
 
 var errUnmarked = errors.New("the Raft log cannot be shortened yet: its disk is full or slow")

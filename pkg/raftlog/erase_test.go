@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/lazy"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/lazy"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Inspection describes the Raft log of a node.

@@ -3,9 +3,9 @@ package raftlog_test
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestKept: memory holds a few megabytes of the Raft log, and the leader's what

@@ -3,8 +3,8 @@ package raftlog_test
 import (
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 func TestTermBefore(t *testing.T) {

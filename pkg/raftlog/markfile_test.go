@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestMarkFile: no bit of what stands beside a mark can change unnoticed.

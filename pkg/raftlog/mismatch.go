@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // walCheckInterval is how often the WAL is checked for removal. Until that is detected,

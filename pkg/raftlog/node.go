@@ -21,7 +21,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // The IDs of a cluster follow from its settings. If a majority of the nodes starts empty,

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
 )
 
 // A node that applies an entry compares only its base with the head. So a batch that follows a provisional one would also be applied

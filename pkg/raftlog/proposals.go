@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // errLost: the batch was proposed, but the leader changed before it was

@@ -20,10 +20,10 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/space"
+	"github.com/keelson-io/keelson/internal/storage/writebehind"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
-	"github.com/keelson-io/keelson/pkg/writebehind"
 )
 
 // ErrNotLeader: this node cannot append; nothing of the batch is there.
@@ -96,7 +96,7 @@ type Options struct {
 	// Raft log, and of each transaction in the database. They must not block.
 	OnSync, OnDatabaseWrite func(took time.Duration)
 
-	// OpenWitness lets pkg/cluster pass its S3 settings. If it is nil, only the AWS variables apply.
+	// OpenWitness lets internal/cluster pass its S3 settings. If it is nil, only the AWS variables apply.
 	OpenWitness func(location string) witness.Bucket
 }
 

@@ -3,7 +3,7 @@ package raftlog
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Scan implements eventlog.Log, on what this node has. What the caller has seen

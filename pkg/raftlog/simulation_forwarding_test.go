@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestForwardingSimulation lets followers forward writes under every fault of the simulation. Requests and answers are

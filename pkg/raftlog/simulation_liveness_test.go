@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // The promise of docs/guarantees.md, with the default timeouts.

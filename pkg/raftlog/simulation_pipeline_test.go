@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
 )
 
 // simDepths has the depth of the clients' pipelines for each seed in turn. With 0 they call Append.

@@ -16,8 +16,8 @@ import (
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // The simulation runs real nodes, with their WAL and their database, on a simulated clock

@@ -267,7 +267,7 @@ func (w *world) anyWitnessFault() func(*host) {
 }
 
 // foundWithWitness starts the cluster of the plan, and adds a witness whenever it has two voting
-// nodes, as pkg/cluster does.
+// nodes, as internal/cluster does.
 func (w *world) foundWithWitness() {
 	s := &w.share
 	s.objects, s.created, s.versions = map[string][]byte{}, map[string]time.Duration{}, map[uint64][]witness.Record{}

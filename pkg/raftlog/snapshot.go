@@ -23,10 +23,10 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // A snapshot is the database as of an entry, for a node that is so far behind

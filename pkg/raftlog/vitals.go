@@ -85,7 +85,7 @@ func (n *node) measure(now time.Time) slowleader.Report {
 	if v.hangs.Load() || n.receiving() {
 		r.Disk.Age = slowleader.Never
 	}
-	if n.stuck() { // it must not lead, but pkg/cluster moves the leadership off a full disk
+	if n.stuck() { // it must not lead, but internal/cluster moves the leadership off a full disk
 		r.Disk.Peak = slowleader.Never
 	}
 	if link := n.witness.link.Load(); link != nil {

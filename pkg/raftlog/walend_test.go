@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestCheckEnd damages entries in a way that package wal takes for the end of the log. Lost

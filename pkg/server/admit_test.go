@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/share"
+	"github.com/keelson-io/keelson/internal/base/share"
 )
 
 // TestLargeRequestsShareRoom: large requests are refused while others fill the room.

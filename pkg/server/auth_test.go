@@ -20,9 +20,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/historypb"
 )
 
 // withUsers adds the users root and u, who may use the keys from a to b, and turns
@@ -84,7 +84,7 @@ var refusals = map[string][2]codes.Code{
 	"/etcdserverpb.KV/Txn":         {codes.InvalidArgument, codes.PermissionDenied},
 	"/etcdserverpb.KV/Compact":     {codes.InvalidArgument, codes.PermissionDenied},
 
-	"/keelson.history.v1.History/Versions": {codes.InvalidArgument, codes.OK}, // without ranges: TestHistoryIsProtected of pkg/past has some
+	"/keelson.history.v1.History/Versions": {codes.InvalidArgument, codes.OK}, // without ranges: TestHistoryIsProtected of internal/history/past has some
 
 	"/keelson.health.v1.Health/Report": {}, // see TestStatusChecksRights
 

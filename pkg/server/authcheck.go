@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
 )
 
 // maxAuthAttempts limits the retries of a request while users or roles keep changing.

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
 // scrapeTimeout limits how long a scraper that does not read keeps its copy of the metrics in memory.

@@ -5,7 +5,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/types"
 
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
 )
 
 // permissions describes what callers of a method need while authentication is enabled.

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/share"
-	"github.com/keelson-io/keelson/pkg/store"
-	"github.com/keelson-io/keelson/pkg/tracing"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/base/share"
+	"github.com/keelson-io/keelson/internal/base/tracing"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // DefaultResponseBytes is the default of NewResponseBudget.

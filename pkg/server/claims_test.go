@@ -19,8 +19,8 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc/codes"
 
+	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/store"
 )
 
 // claimants is a member with leases 1 to 3 and clients of both services.

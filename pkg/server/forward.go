@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/forward"
+	"github.com/keelson-io/keelson/internal/cluster/forward"
 )
 
 // Cluster is the part of a cluster that the services need. The errors of changes to the

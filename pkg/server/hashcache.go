@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // hashCache holds the hashes that clients requested most recently. A compaction at the

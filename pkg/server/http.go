@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	etcdversion "go.etcd.io/etcd/api/v3/version"
 
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
 )
 
 // Handler returns the HTTP endpoints of etcd's client port: /health, /livez and /readyz

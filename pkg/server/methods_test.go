@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/keelson-io/keelson/pkg/forward"
+	"github.com/keelson-io/keelson/internal/cluster/forward"
 )
 
 // TestMethods: the table has a row for each method that is served, and no others.

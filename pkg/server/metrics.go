@@ -1,7 +1,7 @@
 // To add a metric:
 //
-//  1. Define it in metrics.go of pkg/server, pkg/embed, pkg/cluster, pkg/space or
-//     pkg/backup, or in a driver's Metrics. Test its line in /metrics.
+//  1. Define it in metrics.go of pkg/server, pkg/embed, internal/cluster, internal/storage/space or
+//     internal/backup/scheduled, or in a driver's Metrics. Test its line in /metrics.
 //  2. If etcd has the metric, use etcd's name. Otherwise start the name with keelson, use
 //     bytes and seconds as units, and end a counter's name with _total.
 //  3. If operators should watch the metric, add a panel or an alert in
@@ -26,7 +26,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
-	"github.com/keelson-io/keelson/pkg/version"
+	"github.com/keelson-io/keelson/internal/base/version"
 )
 
 // The metrics have the names that etcd's dashboards and alerts use. They are atomic

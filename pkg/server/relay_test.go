@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
 )
 
 // hungStore never catches up.

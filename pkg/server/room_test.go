@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/share"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/base/share"
 )
 
 // TestUserTakesHalfOfResponses: a user asks for many lists and reads none. The list of

@@ -31,7 +31,7 @@
 //     refusals in auth_test.go.
 //  3. Check the request in validate.go, in etcd's order. Map new errors to a code and
 //     etcd's message in errors.go.
-//  4. Implement any new store operation in pkg/store, and add it to the interface Store in
+//  4. Implement any new store operation in internal/store, and add it to the interface Store in
 //     data.go.
 //  5. Write a test in test/contract, and make it pass on a real etcd first. List the test
 //     in test/claims.md.
@@ -57,15 +57,15 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/keelson-io/keelson/internal/base/share"
+	"github.com/keelson-io/keelson/internal/base/tracing"
+	"github.com/keelson-io/keelson/internal/base/version"
+	"github.com/keelson-io/keelson/internal/cluster/forward"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
-	"github.com/keelson-io/keelson/internal/format/purge"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/forward"
-	"github.com/keelson-io/keelson/pkg/historypb"
-	"github.com/keelson-io/keelson/pkg/lease"
-	"github.com/keelson-io/keelson/pkg/share"
-	"github.com/keelson-io/keelson/pkg/tracing"
-	"github.com/keelson-io/keelson/pkg/version"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/lease"
+	"github.com/keelson-io/keelson/internal/purge"
 )
 
 // The defaults of Config are those of etcd.

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 
-	"github.com/keelson-io/keelson/pkg/forward"
-	"github.com/keelson-io/keelson/pkg/tracing"
+	"github.com/keelson-io/keelson/internal/base/tracing"
+	"github.com/keelson-io/keelson/internal/cluster/forward"
 )
 
 // A traced request has these spans. The first two have etcd's names and attributes.

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/pkg/watch"
 )
 

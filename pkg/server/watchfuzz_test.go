@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
+	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 )
 
 var watchKinds = []proto.Message{

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // kube-apiserver never retries a write, but allows it 34 s. So while storage is slow or away, a write waits as long

@@ -40,7 +40,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/pkg/share"
+	"github.com/keelson-io/keelson/internal/base/share"
 )
 
 // Source is the part of the store that the hub needs. Its methods may be called at the

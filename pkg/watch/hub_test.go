@@ -13,8 +13,8 @@ import (
 	logtest "github.com/sirupsen/logrus/hooks/test"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/share"
+	"github.com/keelson-io/keelson/internal/base/share"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 func TestCreate(t *testing.T) {

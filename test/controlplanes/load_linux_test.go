@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
+	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/listen"
 	"github.com/keelson-io/keelson/test/harness"
 )
 

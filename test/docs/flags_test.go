@@ -25,7 +25,7 @@ var commands = []string{"", "snapshot", "restore", "reset", "snapshot list", "sn
 var runBy = map[string]struct{ file, name string }{
 	"README.md":                           {"test/docs/readme_test.go", "TestReadme"},
 	"docs/auth.md":                        {"test/docs/access_linux_test.go", "TestAuthPage"},
-	"docs/automatic.md":                   {"pkg/config/actions_test.go", "TestAutomaticPage"},
+	"docs/automatic.md":                   {"internal/config/actions_test.go", "TestAutomaticPage"},
 	"docs/backup.md":                      {"test/docs/backup_linux_test.go", "TestBackupPage"},
 	"docs/s3.md":                          {"test/docs/backup_linux_test.go", "TestBackupPage"},
 	"docs/clients.md":                     {"test/docs/clients_test.go", "TestClientsPage"},
@@ -67,7 +67,7 @@ var runBy = map[string]struct{ file, name string }{
 	"docs/prometheus-operator.md": {"test/docs/operate_linux_test.go", "TestPrometheusOperatorPage"},
 	"docs/migration-by-hand.md":   {"test/transfer/page_test.go", "TestMigrationPage"},
 
-	"docs/command-reference.md": {"pkg/cmd/commandreference_test.go", "TestExamplesParse"}, // they are no procedure, so they are only parsed
+	"docs/command-reference.md": {"internal/cli/root/commandreference_test.go", "TestExamplesParse"}, // they are no procedure, so they are only parsed
 
 	"docs/start/look.md":     {"test/transfer/look_linux_test.go", "TestOwnCluster"},
 	"docs/reset.md":          {"test/docs/start_linux_test.go", "TestStartEdge"},

@@ -19,7 +19,7 @@ func TestMonitoringPage(t *testing.T) {
 	t.Parallel()
 	page := docspage.Open(t, "docs/monitoring.md")
 	page.Leave(t, "TestPrometheus starts one", "Prometheus", "systemctl reload prometheus")
-	page.Leave(t, "the tests of pkg/cmd do", "When requests are slow", "keelson top")
+	page.Leave(t, "the tests of internal/cli/root do", "When requests are slow", "keelson top")
 	page.Leave(t, "TestStatusPage runs it", "Prometheus", "keelson status")
 	for range 2 {
 		t.Logf("TestTraces of test/apiserver uses this file:\n%s", page.File(t, "Traces"))

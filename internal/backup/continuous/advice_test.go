@@ -8,9 +8,9 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Users do not raise the revision, so the advised revision must include those that followed it.

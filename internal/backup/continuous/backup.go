@@ -13,8 +13,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // ErrNoBackup: the bucket can be read, and has no continuous backup.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/segment"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/segment"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // filled returns a backup with a full copy, a merged object and three log objects.

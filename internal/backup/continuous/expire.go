@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // removeLeftovers deletes what interrupted uploads, merges and removals have left.

@@ -9,8 +9,8 @@ import (
 	"hash/crc32"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/segment"
 )
 
 // An object is a sequence of frames, so objects can be merged without a private key. A frame is

@@ -8,8 +8,8 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/wallclock"
-	"github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/segment"
 )
 
 // copyAll makes a full copy. The manifest is written last, and makes it count.

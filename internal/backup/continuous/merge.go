@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // smallBytes is the size below which a log object is worth merging.

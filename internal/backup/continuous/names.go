@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TimelinePrefix begins the name of at least one object of every backup.

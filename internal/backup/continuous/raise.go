@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 

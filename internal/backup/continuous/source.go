@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/internal/storage/lazy"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/lazy"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // watchLeader logs an error while another server leads and changes do not reach the backup. That

@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/segment"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 )
 
 // encodeState returns the leases, alarms, users and roles of a state as records.

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/segment"
-	"github.com/keelson-io/keelson/internal/storage/lazy"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/lazy"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/history/segment"
 )
 
 // batch is an encoded batch of the log.

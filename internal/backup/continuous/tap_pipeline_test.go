@@ -5,9 +5,9 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // fatedPipeline accepts every batch, and answers Await with fate.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestTapSeesTurns: the batches of a turn reach the backup, but only once they are durable.

@@ -31,7 +31,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
 )
 
 // Event says how a series began.

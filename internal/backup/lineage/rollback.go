@@ -7,8 +7,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/notice"
-	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 // Baseline is the state in which a server has found its data. Backups are compared with it, since clients

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
-	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 func TestLacks(t *testing.T) {

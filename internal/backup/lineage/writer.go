@@ -12,8 +12,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/system"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // Writer is a machine together with a data location.

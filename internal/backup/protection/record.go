@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/history/archive"
 )
 
 // Ask returns what the other members report, and whether a majority has answered. It carries over from before the

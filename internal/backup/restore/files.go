@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // CheckWALDir returns an error if the Raft log cannot be created in walDir, which may be empty

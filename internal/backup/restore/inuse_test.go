@@ -7,9 +7,9 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 // unreadable is a shared database that may be replaced, but whose data cannot be read.

@@ -10,14 +10,14 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/pack"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // FindPurges reads the purges beside the server's backups, and in further locations. It precedes LostPurges and Run.

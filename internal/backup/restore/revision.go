@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 )
 
 // ErrUnreserved: neither a note in the backup nor the operator's own bump keeps the revisions unique.

@@ -3,7 +3,7 @@ package restore
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 )
 
 func TestNextRevision(t *testing.T) {

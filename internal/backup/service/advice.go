@@ -14,9 +14,9 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // newerBackup returns the location of the continuous backup, unless a snapshot of the data with
@@ -88,7 +88,7 @@ func (s *Service) restoreCommand(file string) string {
 	case dir != "":
 		add("--datastore", "sqlite")
 		add("--data-dir", dir)
-	case drivers.Find(s.Datastore).HasSecret(s.Datastore):
+	case registry.Find(s.Datastore).HasSecret(s.Datastore):
 		words = append(words, `--datastore="${KEELSON_DATASTORE:?set it to the URL of the database`+withSchema(s.Datastore)+`}"`)
 	default:
 		add("--datastore", s.Datastore)

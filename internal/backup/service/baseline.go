@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // baselineFile keeps a single server's baseline across restarts, until the location has answered.

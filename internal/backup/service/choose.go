@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // A restore at startup takes the newest sound backup. It passes over a backup only if isLost says that waiting would not

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // DefaultRetention is how many scheduled snapshots are kept.
@@ -106,10 +106,10 @@ func (s *Service) parseSnapshots() (err error) {
 		}
 		return nil
 	}
-	if s.schedule, err = backup.ParseSchedule(s.Schedule); err != nil {
+	if s.schedule, err = scheduled.ParseSchedule(s.Schedule); err != nil {
 		return flagError("--snapshot-schedule", err)
 	}
-	if s.retention, err = backup.ParseRetention(s.Retention); err != nil {
+	if s.retention, err = scheduled.ParseRetention(s.Retention); err != nil {
 		return flagError("--snapshot-retention", err)
 	}
 	switch {

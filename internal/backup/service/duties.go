@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/lessor/duty"
+	"github.com/keelson-io/keelson/internal/lease/duty"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 

@@ -17,18 +17,18 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/paced"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/space"
+	"github.com/keelson-io/keelson/internal/storage/space"
 )
 
 // encryptingPlace encrypts scheduled snapshots if there are public keys. It hides the suffix of
 // encrypted ones, so that the retention counts both kinds.
 type encryptingPlace struct {
-	backup.Place
+	scheduled.Place
 	keys      agekey.Keys
 	dir       string          // for the encrypted file before it is kept
 	encrypted map[string]bool // by the name without the suffix

@@ -16,12 +16,12 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // stores returns the configured locations, that of the continuous backup first.
@@ -272,7 +272,7 @@ func (s *Service) Origin() *health.Origin {
 		Restored: own.Began == lineage.Restored,
 		Mixed:    c.HasOthers(own), Anonymous: s.RestoreIfEmpty && s.RestoreOrigin == OriginOwn && own.Writer.IsAnonymous(),
 	}
-	if s.retention != (backup.Retention{}) {
+	if s.retention != (scheduled.Retention{}) {
 		origin.Leftovers = c.Leftovers(own)
 	}
 	if earlier, _ := c.Resolve(own.Series); slices.Index(c.Ancestry(own.Series), earlier.Series) > 0 {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
-	"github.com/keelson-io/keelson/pkg/backup"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 )
 
 // A backup expires only if no server of the data would keep it, whichever of them deletes.
@@ -20,28 +20,28 @@ func (s *Service) Keeps() (r protection.Retention) {
 	}
 	r.Count, r.Age = min(s.retention.Count, protection.All), s.retention.Age.Truncate(time.Millisecond)
 	r.Every = s.longestGap().Truncate(time.Millisecond)
-	if s.retention == (backup.Retention{}) {
+	if s.retention == (scheduled.Retention{}) {
 		r.Count = protection.All
 	}
 	return r
 }
 
 // otherRetentions implements backup.Options.Others.
-func (s *Service) otherRetentions() (all []backup.Retention) {
+func (s *Service) otherRetentions() (all []scheduled.Retention) {
 	others, err := s.Protection.Refresh()
 	if err != nil {
 		s.Log.WithError(err).Warn("old backups are not removed")
-		return []backup.Retention{{}}
+		return []scheduled.Retention{{}}
 	}
 	for _, r := range others {
 		if r.Count == protection.All {
-			return []backup.Retention{{}}
+			return []scheduled.Retention{{}}
 		}
 		if r.Count > 0 {
-			all = append(all, backup.Retention{Count: r.Count})
+			all = append(all, scheduled.Retention{Count: r.Count})
 		}
 		if age := r.AgeFor(s.Protection.Keeps); age > 0 {
-			all = append(all, backup.Retention{Age: age})
+			all = append(all, scheduled.Retention{Age: age})
 		}
 	}
 	return all

@@ -16,9 +16,9 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/notice"
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/backup"
 )
 
 // comparison is the state of the search for later writes in one kind of backup. No request waits for it.
@@ -83,13 +83,13 @@ func (c *comparison) finish() error {
 
 // comparedPlace tells a comparison of the server's own snapshots.
 type comparedPlace struct {
-	backup.Place
+	scheduled.Place
 	*comparison
 }
 
 // Keep implements backup.Place.
 func (p comparedPlace) Keep(ctx context.Context, path, name string) error {
-	if backup.IsAuxiliary(name) {
+	if scheduled.IsAuxiliary(name) {
 		return p.Place.Keep(ctx, path, name)
 	}
 	p.made.Store(name, true)

@@ -43,14 +43,14 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // Options are the settings of the backups and of their server.
@@ -101,9 +101,9 @@ type Service struct {
 	damaged   sync.Map // whether the snapshot at a path is; for FindBackup
 
 	snapshotStore objstore.Store // nil without scheduled snapshots
-	schedule      backup.Schedule
-	retention     backup.Retention
-	scheduler     *backup.Backups
+	schedule      scheduled.Schedule
+	retention     scheduled.Retention
+	scheduler     *scheduled.Backups
 	scheduling    *task
 
 	snapshotMetrics *prometheus.Registry

@@ -13,14 +13,14 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // tapBytes is the memory for batches that are not shipped yet.

@@ -11,17 +11,17 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/headroom"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
-	"github.com/keelson-io/keelson/pkg/space"
+	"github.com/keelson-io/keelson/internal/storage/space"
+	"github.com/keelson-io/keelson/internal/storage/space/headroom"
 )
 
 func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
@@ -39,7 +39,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		work = place.dir
 	}
 	s.snapshotMetrics = prometheus.NewRegistry()
-	s.scheduler = backup.New(backup.Options{
+	s.scheduler = scheduled.New(scheduled.Options{
 		Schedule: s.schedule, Retention: s.retention, Place: comparedPlace{place, &s.ofSnapshots}, Dir: work,
 		ID:       s.series,
 		Write:    s.writeSnapshot,
@@ -52,7 +52,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Others:   s.otherRetentions,
 		Origin:   s.origin(),
 		FileName: place.stored,
-		Metrics:  backup.NewMetrics(s.snapshotMetrics),
+		Metrics:  scheduled.NewMetrics(s.snapshotMetrics),
 		Log:      s.Log.WithField("origin", s.writer.String()),
 
 		Held:          s.holdsSnapshot,
@@ -72,7 +72,7 @@ func (s *Service) series(ctx context.Context) (string, error) {
 }
 
 // origin lets the backups notice that the server has started with new data after a loss.
-func (s *Service) origin() *backup.Origin {
+func (s *Service) origin() *scheduled.Origin {
 	server := s.Location.String()
 	switch {
 	case s.Dir == "": // the backups are in the data directory
@@ -80,7 +80,7 @@ func (s *Service) origin() *backup.Origin {
 	case s.Location.Directory() != "": // the instances of a database come and go, so their names do not count
 		server = s.Name + "\x00" + server
 	}
-	return &backup.Origin{
+	return &scheduled.Origin{
 		Server: server,
 		Oldest: func(ctx context.Context) (int64, time.Time, error) {
 			st, err := s.server.Serving(ctx)
@@ -131,7 +131,7 @@ func (s *Service) retentionHold() string {
 }
 
 // writeSnapshot writes the current keys to a new file. Under a noisy controller, their old versions would be far larger.
-func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
+func (s *Service) writeSnapshot(ctx context.Context, path string) (c scheduled.Contents, err error) {
 	if _, err := s.refusePlain(ctx, snapshotDirFlag); err != nil {
 		return c, err
 	}
@@ -161,14 +161,14 @@ func (s *Service) writeSnapshot(ctx context.Context, path string) (c backup.Cont
 }
 
 // contents returns what a state says of a snapshot. The caller counts the records.
-func contents(s mvcc.State) backup.Contents {
-	return backup.Contents{Revision: s.Revision, Compacted: s.Compacted, Leases: len(s.Leases)}
+func contents(s mvcc.State) scheduled.Contents {
+	return scheduled.Contents{Revision: s.Revision, Compacted: s.Compacted, Leases: len(s.Leases)}
 }
 
 var errNoChecksum = fmt.Errorf("%w: the checksum at the end is missing", snapshot.ErrInvalid)
 
 // readSnapshot reads all of a file, and compares its checksum.
-func readSnapshot(ctx context.Context, path string) (c backup.Contents, err error) {
+func readSnapshot(ctx context.Context, path string) (c scheduled.Contents, err error) {
 	file, err := etcdfile.Open(ctx, path, etcdfile.OpenOptions{})
 	if err != nil {
 		return c, err

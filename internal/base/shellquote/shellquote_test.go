@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/printable"
+	"github.com/keelson-io/keelson/internal/base/printable"
 )
 
 func TestWord(t *testing.T) {

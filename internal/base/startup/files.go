@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
 )
 
 // serviceUser runs the packaged service.

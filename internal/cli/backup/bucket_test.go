@@ -14,7 +14,7 @@ import (
 // TestCommandsFindServiceBucket is not parallel, since it sets variables.
 func TestCommandsFindServiceBucket(t *testing.T) {
 	storage, dir := s3test.Start(t, false), t.TempDir()
-	file := testaid.Path("pkg/snapshot/etcdfile/testdata/etcd-3.7.3.db")
+	file := testaid.Path("internal/snapshot/etcdfile/testdata/etcd-3.7.3.db")
 	data, err := os.ReadFile(file)
 	testaid.Must(t, err)
 	_, err = storage.Backend.PutObject(s3test.Bucket, "a/b.db", map[string]string{"Last-Modified": "Wed, 01 Jan 2020 00:00:00 GMT"}, bytes.NewReader(data), int64(len(data)), nil)

@@ -7,11 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/kube/decodecheck"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // checkObjects checks the data that the server's flags select, or else the source that get would

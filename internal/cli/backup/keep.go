@@ -12,10 +12,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/backup/restore"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 )
 
 // keptDir returns the directory for copies of replaced data.

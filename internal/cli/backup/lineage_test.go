@@ -14,10 +14,10 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/backup"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // packagedSite has the package's backup settings, with a faster schedule.

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/storage/repair"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 const repairHelp = `Repair recovers the intact data in the data directory of a single server after damage to

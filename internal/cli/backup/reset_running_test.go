@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 )
 
 // TestPasswordResetBesideRunningServer: a forgotten instance must not serve the data without a login.

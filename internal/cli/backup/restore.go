@@ -10,15 +10,15 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // recovery is keelson restore, and keelson reset. It changes nothing until the backup is verified and the user has agreed.
@@ -104,14 +104,14 @@ func (r *recovery) parse(source string) error {
 	r.to, r.Replace, r.Config = r.data, r.rehearsal == "", driver.Config{Host: h, Name: server.Name, Logger: cli.QuietLogger(r.cmd)}
 	r.Rehearsal, r.Writer = !r.Replace, writerOf(h, r.DataFlags, r.data)
 	switch typed := r.cmd.Flags().Changed; {
-	case typed("to") && (r.rehearsal == "" || drivers.IsURL(r.rehearsal)):
+	case typed("to") && (r.rehearsal == "" || registry.IsURL(r.rehearsal)):
 		return config.Usagef("--to takes a new directory")
 	case r.rejoin && (source != "" || typed("to") || r.selection != selection{}):
 		return config.Usagef("--rejoin takes its data from the restored node: leave out the backup, --at and --to")
 	case r.data.Kind == cli.KindNone && (source == "" || r.Replace && !r.DryRun):
 		return errNoSettings
 	case typed("to"):
-		r.to = cli.DataLocation(drivers.Directory(cli.Absolute(r.rehearsal)))
+		r.to = cli.DataLocation(registry.Directory(cli.Absolute(r.rehearsal)))
 	default:
 		if err := r.parseCluster(server.Cluster); err != nil {
 			return err

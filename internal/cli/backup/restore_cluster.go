@@ -11,14 +11,14 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/net/listen"
+	"github.com/keelson-io/keelson/internal/net/lookup"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/listen"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // parseCluster refuses settings with which the node could not start afterwards. A node with --join
@@ -46,7 +46,7 @@ func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 func (r *recovery) checkPeers(ctx context.Context) error {
 	c := r.DataFlags.Config.Server.Cluster
 	members, _ := c.Members() // parseCluster has checked them
-	members = append(members, drivers.Members(r.to.Directory())...)
+	members = append(members, registry.Members(r.to.Directory())...)
 	urls := slices.Clone(c.Join)
 	for _, m := range members {
 		urls = append(urls, m.PeerURLs...)
@@ -67,7 +67,7 @@ func (r *recovery) checkPeers(ctx context.Context) error {
 func (r *recovery) emptyNode(ctx context.Context) error {
 	record := lineage.Load(r.to.Directory())
 	blank := record.Began == lineage.Reset && !record.Served // the operator has reset every node
-	if !blank && r.old.Obstacle == "" && r.old.Revision > 1 && !drivers.IsNode(r.to.Directory()) {
+	if !blank && r.old.Obstacle == "" && r.old.Revision > 1 && !registry.IsNode(r.to.Directory()) {
 		return fmt.Errorf("nothing was changed: %s has the data of a restore or of a single server: use --rejoin only on the other nodes", r.to)
 	}
 	cli.Printf(r.cmd, "Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))

@@ -12,8 +12,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // serverSettings are all settings of a server, for a command that acts in its place.
@@ -42,7 +42,7 @@ func addServerSettings(cmd *cobra.Command) *serverSettings {
 // load completes the command line from the installed service, the variables and the configuration file.
 func (s *serverSettings) load(h system.Host, cmd cli.Caller, environ []string) (err error) {
 	s.Flags.VisitAll(func(f *pflag.Flag) {
-		if value := cli.FlagText(f); f.Changed && drivers.HasSecret(value) {
+		if value := cli.FlagText(f); f.Changed && registry.HasSecret(value) {
 			s.typed += ` --datastore="${KEELSON_DATASTORE:?}"`
 		} else if f.Changed && f.Name != "heartbeat-url" { // a secret that only a server needs
 			s.typed += " --" + f.Name + "=" + shellquote.Word(value)

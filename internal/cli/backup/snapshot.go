@@ -7,7 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // newSnapshot returns the command for files in etcd's format.

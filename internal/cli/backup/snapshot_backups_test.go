@@ -14,8 +14,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/wallclock"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers"
 )
 
 // TestNewestSnapshotOfTwoHistories: a survivor that was behind reuses revisions after it was forced.
@@ -39,7 +39,7 @@ func TestAdvisedBumpWithUnsetClock(t *testing.T) {
 		var out strings.Builder
 		cmd := new(cobra.Command)
 		cmd.SetErr(&out)
-		copying.WarnOfLosses(t.Context(), cmd, cli.DataLocation(drivers.Directory(t.TempDir())), 9, 5, "")
+		copying.WarnOfLosses(t.Context(), cmd, cli.DataLocation(registry.Directory(t.TempDir())), 9, 5, "")
 		if want := fmt.Sprint("--bump-revision=", wallclock.Earliest.UnixMilli()); !strings.Contains(out.String(), want) {
 			t.Errorf("want %s: %s", want, &out)
 		}

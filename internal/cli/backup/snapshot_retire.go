@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/fleet"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 const retireHelp = `Retire deletes the backups of a site that no longer exists, so that keelson snapshot list

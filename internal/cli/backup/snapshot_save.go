@@ -13,15 +13,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/savefile"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/paced"
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/printable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 )
 
 // saveCommand has the settings of keelson snapshot save.

@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
 )
 
 // fileStatus is the result of keelson snapshot status: the values that etcdutl prints,

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // TestUnkeptHeartbeats: the answers depend on what the history has kept, not on today's settings.

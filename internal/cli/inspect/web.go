@@ -16,8 +16,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/web"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/web"
 )
 
 const webHelp = `Web serves a read-only UI for a store. It shows recent operations with the plans that undo them,

@@ -20,11 +20,11 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/health/probe"
-	"github.com/keelson-io/keelson/internal/kube/webdata"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
-	"github.com/keelson-io/keelson/pkg/web"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/web"
+	"github.com/keelson-io/keelson/internal/web/webdata"
 )
 
 // webSource supplies the data of the page.

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/version"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/version"
 )
 
 // matches checks a page against regular expressions. One after "~" is about the test's own data, and must not match.
@@ -37,7 +37,7 @@ func matches(t *testing.T, v *clitest.Visitor, path string, patterns ...string) 
 
 func inTemplate(t *testing.T, phrase string) bool {
 	t.Helper()
-	files, err := filepath.Glob(testaid.Path("pkg/web/assets/*.html"))
+	files, err := filepath.Glob(testaid.Path("internal/web/assets/*.html"))
 	testaid.Must(t, err)
 	return slices.ContainsFunc(files, func(file string) bool {
 		text, err := os.ReadFile(file)

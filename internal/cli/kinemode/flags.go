@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/base/endpoint"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
 )
 
 // idleFlags tune mechanisms that keelson does not have. Their values are not checked.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 // outcome returns what a command line means. It starts nothing.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // addOwnFlags adds keelson's flags, unless kine has the name. Kamaji can pass flags, but no variables.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // variableOf returns the name of the variable for one of keelson's flags.

@@ -12,9 +12,9 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/cluster/join"
-	"github.com/keelson-io/keelson/pkg/cluster"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 const joinHelp = `Join makes the keelson service on this machine a node of the cluster at these addresses, and

@@ -17,7 +17,7 @@ import (
 func TestResumeAfterExport(t *testing.T) {
 	root := t.TempDir()
 	old, journal := root+"/state.db", root+switchover.JournalFile
-	_, err := execute(t.Context(), "keelson", "export", "--without-auth", "--from="+testaid.Path("pkg/snapshot/etcdfile/testdata/etcd-3.7.3.db"), "--to=kine:"+old)
+	_, err := execute(t.Context(), "keelson", "export", "--without-auth", "--from="+testaid.Path("internal/snapshot/etcdfile/testdata/etcd-3.7.3.db"), "--to=kine:"+old)
 	testaid.Must(t, err)
 	testaid.Must(t, os.MkdirAll(filepath.Dir(journal), 0o700))
 	testaid.Must(t, os.WriteFile(journal, fmt.Appendf(nil, `{"Old":%q,"OnKeelson":true,"Unfinished":true,"Copied":[1,2]}`, old), 0o600))

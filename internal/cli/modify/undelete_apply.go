@@ -13,12 +13,12 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 type applyFlags struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/pkg/web"
+	"github.com/keelson-io/keelson/internal/web"
 )
 
 // leftHeadings explain what a plan leaves, and how to include it. The most important come last.

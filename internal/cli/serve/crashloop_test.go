@@ -9,8 +9,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // crash kills the server, and starts it again.

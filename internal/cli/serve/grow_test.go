@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
-	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // TestListenURLs uses every form of URL at once. Client URLs serve gRPC and HTTP, metrics

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/cli/root"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 func TestRemovedLockFile(t *testing.T) {
@@ -50,7 +50,7 @@ func TestIntegersAreDecimal(t *testing.T) {
 			visit(sub)
 		}
 	}
-	visit(cmd.New())
+	visit(root.New())
 }
 
 func TestDryRunVariableIsRefused(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestPasswordIsNotShown: a password from a variable or a file appears neither in the

@@ -18,15 +18,15 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/base/version"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/config"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/printable"
 	"github.com/keelson-io/keelson/pkg/raftlog"
-	"github.com/keelson-io/keelson/pkg/version"
 )
 
 const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, " +

@@ -10,7 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 )
 
 // site is a machine with a settings file.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/userpath"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 // AuditFlag names kube-apiserver's audit logs.

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/agekey"
+	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/backup"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // part is a location from which objects are read.
@@ -124,13 +124,13 @@ func withoutEmpty(found []part) []part {
 	return found
 }
 
-func isAuxiliary(file string) bool { return backup.IsAuxiliary(filepath.Base(file)) }
+func isAuxiliary(file string) bool { return scheduled.IsAuxiliary(filepath.Base(file)) }
 
 // backupAt returns the source for a backup. If its name has no timestamp, the modification
 // time is an upper bound.
 func backupAt(at cli.Location, modified time.Time) part {
 	from := part{Location: at, given: at.String(), taken: modified}
-	if id, revision, made, ok := backup.ParseName(withoutCompression(path.Base(at.Address))); ok {
+	if id, revision, made, ok := scheduled.ParseName(withoutCompression(path.Base(at.Address))); ok {
 		from.id, from.revision, from.taken, from.exact = id, revision, made, true
 	}
 	return from
@@ -207,7 +207,7 @@ func backupsIn(dir string) (files []string, err error) {
 	}
 	for _, e := range entries {
 		file := filepath.Join(dir, e.Name())
-		if drivers.IsDataDirFile(file) {
+		if registry.IsDataDirFile(file) {
 			return nil, nil
 		}
 		// The name counts too, so that a backup without a readable header is reported and not overlooked.

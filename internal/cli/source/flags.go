@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 var escape = printable.Line

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // openSources opens all sources as one history, or only the newest if history is false.

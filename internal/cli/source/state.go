@@ -7,7 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/cli"
-	"github.com/keelson-io/keelson/pkg/config"
+	"github.com/keelson-io/keelson/internal/config"
 )
 
 // state selects a past state by its time, or else by its revision.

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // bucketFlags returns the flags that lead a server to storage. Its environment has no usable S3 settings.

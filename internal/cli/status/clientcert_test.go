@@ -9,9 +9,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 func TestClientCertificateExpiry(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // TestLockedOutAPIServer follows the advice of the status.

@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
-	"github.com/keelson-io/keelson/pkg/config"
 )
 
 func noLinks(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {

@@ -4,10 +4,10 @@ import (
 	"os"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/cli/root"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 func TestStatusOfBrokenTokenFile(t *testing.T) {
@@ -28,7 +28,7 @@ func TestTokenKeepsPreparedMode(t *testing.T) {
 		f, err := os.Create(t.TempDir() + "/token")
 		testaid.Must(t, err)
 		testaid.Must(t, f.Chmod(before))
-		if code := cmd.Run(t.Context(), []string{"token"}, nil, f, nil); code != clitest.ExitOK {
+		if code := root.Run(t.Context(), []string{"token"}, nil, f, nil); code != clitest.ExitOK {
 			t.Fatalf("exit code %d", code)
 		}
 		info, err := f.Stat()

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
 )
 
 // withHandBack extends the RunE of export: a destination of kine needs no source, since

@@ -19,11 +19,11 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 const importHelp = `Import copies data into keelson's datastore. Revisions stay the same, so clients can
@@ -180,7 +180,7 @@ func importPurges(ctx context.Context, cmd *cobra.Command, from restore.Source, 
 // looks like a file.
 func importDestination(p cli.Location) cli.Location {
 	if _, err := os.Stat(p.Address); p.Kind == cli.KindFile && errors.Is(err, fs.ErrNotExist) {
-		return cli.DataLocation(drivers.Directory(p.Address))
+		return cli.DataLocation(registry.Directory(p.Address))
 	}
 	return p
 }

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // newKine creates a database as k3s leaves it, and returns the directory of k3s.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/config"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // Commands returns the commands of this package.
@@ -23,10 +23,10 @@ func Commands(environ []string) []*cobra.Command {
 // warnIfNodeData warns if a migration reads the data directory of a cluster node: only the
 // cluster knows whether the node had all writes.
 func warnIfNodeData(cmd *cobra.Command, from cli.Location) {
-	if from.Kind != cli.KindData || from.Directory() == "" || !drivers.IsNode(from.Directory()) {
+	if from.Kind != cli.KindData || from.Directory() == "" || !registry.IsNode(from.Directory()) {
 		return
 	}
-	if len(drivers.Members(from.Directory())) != 1 || layout.Inspect(from.Directory()).Removed {
+	if len(registry.Members(from.Directory())) != 1 || layout.Inspect(from.Directory()).Removed {
 		cli.Warnf(cmd, "%s belongs to a cluster node, so it may be stale: it lacks any writes that the other members accepted without it; if the cluster still runs, use its address instead", from)
 	}
 }

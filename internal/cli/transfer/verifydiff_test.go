@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 )
 
 // contentsOf returns the contents of these records.

@@ -5,8 +5,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/keelson-io/keelson/internal/format/rolemark"
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
 )
 
 // TestVerifyRevisionMarks: an export to a server leaves them out, so --values ignores them.

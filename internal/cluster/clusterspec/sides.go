@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 )
 
 // Recovery says where a cluster has left its old history, by forcing or by a restore. Its JSON form is stored and sent.

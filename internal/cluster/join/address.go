@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
-	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
+	"github.com/keelson-io/keelson/internal/net/lookup"
 )
 
 const peerPort = "2380"

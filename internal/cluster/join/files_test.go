@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
-	"github.com/keelson-io/keelson/internal/settings/generated"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 )

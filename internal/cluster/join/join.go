@@ -20,7 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
-	"github.com/keelson-io/keelson/pkg/drivers"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -83,7 +83,7 @@ func New(ctx context.Context, m *switchover.Machine, r Request, peers func(token
 // concernsCluster is false for a server whose wiring is all that can be repaired.
 func (p *Plan) concernsCluster() bool {
 	asked := len(p.PeerURLs)+len(p.Replace) > 0 || p.Recover || p.Rejoin || p.Moved || p.OwnURL != ""
-	lostSettings := exists(p.tokenFile()) && drivers.IsNode(p.DataDir)
+	lostSettings := exists(p.tokenFile()) && registry.IsNode(p.DataDir)
 	return asked || lostSettings || p.Node.TokenFile != ""
 }
 
@@ -130,7 +130,7 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 		return err
 	}
 	id, _, _ := raftlog.Identify(p.DataDir) // Look reports damage
-	listed, _ := raftlog.Members{Members: drivers.Members(p.DataDir)}.Member(id.Node)
+	listed, _ := raftlog.Members{Members: registry.Members(p.DataDir)}.Member(id.Node)
 	if p.OwnURL, err = p.chooseOwnURL(ctx, listed.PeerURLs); err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 
-	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/net/dialing"
 )
 
 // dial returns a connection to the first of addresses, each host:port or

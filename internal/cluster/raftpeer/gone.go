@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/net/dialing"
 )
 
 // When the leader's process exits, its connections close and its host refuses new ones.

@@ -50,7 +50,7 @@ var Open = func(string) Bucket { return unlinked{} }
 // unlinked is a witness that is always down.
 type unlinked struct{}
 
-var errUnlinked = errors.New("this program has no storage for a witness: import keelson's pkg/cluster")
+var errUnlinked = errors.New("this program has no storage for a witness: import keelson's internal/cluster")
 
 func (unlinked) Create(context.Context, string, []byte) error { return errUnlinked }
 func (unlinked) Get(context.Context, string) ([]byte, error)  { return nil, errUnlinked }

@@ -17,9 +17,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/net/lookup"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 )
 
 // askOlder gathers the facts of an older keelson, etcd or kine from etcd's API and /metrics.

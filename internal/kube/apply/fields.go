@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // onlyNames reports whether metadata has nothing but a name and a namespace.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // LastApplied is the annotation in which client-side kubectl apply records the fields that it may remove.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // managersRun returns a run whose API server answers a patch with the managedFields that it got.

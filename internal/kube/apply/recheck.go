@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // reaction is how long Recheck lets controllers react. Those that watch an object take about a second.

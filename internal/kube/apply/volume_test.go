@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 func parse(t *testing.T, text string) (fields map[string]any) {

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // requestTimeout exceeds kube-apiserver's own limit of a minute, so that its error arrives.

@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // Release identifies a release. The zero value is none.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // Kind has the facts about one kind of object. The zero value is an ordinary kind, which is also how an unknown one is treated.

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // The names of fields in the metadata, for paths and patches.

@@ -1,6 +1,6 @@
 package model
 
-import "github.com/keelson-io/keelson/internal/base/nested"
+import "github.com/keelson-io/keelson/internal/kube/nested"
 
 // Fields in the spec of a volume and of a StatefulSet.
 const (

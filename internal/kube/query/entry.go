@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/pack"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // Entry is a version of a key, with its object if it has one. Its values are valid only

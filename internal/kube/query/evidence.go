@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 )
 
 // Inquiry collects the evidence for verdicts. It searches the whole store, so that a writer has the same

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
 )
 
 const logGap = "gap"

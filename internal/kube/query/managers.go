@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"hash/maphash"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // ManagerHistory has hashes of the managedFields that each key has recently had. It also keeps

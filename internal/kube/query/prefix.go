@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // OtherPrefixes returns the prefixes outside the current one that have keys of built-in resources.

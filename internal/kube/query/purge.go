@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
 )
 
 // PurgePlan says what a purge would remove.

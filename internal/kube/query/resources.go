@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // FindResource finds a resource by any of its names. It reads the cluster's definitions only if

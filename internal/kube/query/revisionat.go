@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // clockTolerance is how far the times in objects can be out of order, because requests overtake each other.

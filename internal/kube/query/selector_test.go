@@ -3,7 +3,7 @@ package query
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/object"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 func TestSelector(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // Activity sums up changes to one object. The LogLine has the revision and time of the first, and their net effect.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // Target is the set of keys that an argument selects.

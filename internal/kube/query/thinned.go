@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
 )
 
 // Thinned says why the state of objects at a revision is unknown, by key.

@@ -4,11 +4,11 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/kube/cascade"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // Ties has the facts that relate a write to others. For a deletion, they are from the last version.

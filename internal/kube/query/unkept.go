@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 )
 
 var errUnkept = errors.New("past Events and Leases are not kept, unless the server has --history-events; " +

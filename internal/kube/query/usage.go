@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/past"
+	"github.com/keelson-io/keelson/internal/history/past"
 )
 
 // Group returns the qualified name of the entry's resource, or else how its key begins.

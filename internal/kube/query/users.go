@@ -3,9 +3,9 @@ package query
 import (
 	"context"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // Users returns the known users of the selected versions, by revision. It reads nothing without an audit log.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/cascade"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // candidate is a version that may be restored. It stays encoded, to save memory.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // earlierWindow is how long before a namespace or definition an object may have been deleted

@@ -9,15 +9,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/cascade"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/manifest"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // workloadData lists the kinds whose loss a controller would hide by creating new ones.

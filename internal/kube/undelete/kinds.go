@@ -1,13 +1,13 @@
 package undelete
 
 import (
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/manifest"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past/change"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
 )
 
 // hasContents reports whether deleting an object of the resource deletes the objects in it.

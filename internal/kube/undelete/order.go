@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
+	"github.com/keelson-io/keelson/internal/kube/manifest"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 // order sorts the candidates so that they can be created one after the other. Dependents precede

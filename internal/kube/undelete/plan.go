@@ -31,13 +31,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/manifest"
+	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 var escape = printable.Line

@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/manifest"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/manifest"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // memory is a history whose first write has revision 2.

@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // Routine reports whether a tombstone, read with Selection.Before, is part of a cluster's normal

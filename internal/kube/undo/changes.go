@@ -10,17 +10,17 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
-	"github.com/keelson-io/keelson/internal/format/kubemeta"
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/pkg/object"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // observer reads what package decide needs to know.

@@ -6,12 +6,12 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
-	"github.com/keelson-io/keelson/pkg/past/change"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // The limits of a step's diff.

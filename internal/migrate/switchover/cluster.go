@@ -14,7 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/startup"
-	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/config/generated"
 )
 
 // stopSkew is how much longer another kubelet may need to stop its pods. A peer that runs etcd after that has given up.

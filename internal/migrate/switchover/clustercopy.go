@@ -14,12 +14,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // TokenFile is where a packaged node has its cluster's token.
@@ -65,7 +65,7 @@ func (c cluster) importCopy(ctx context.Context) error {
 		c.keepData(c.Abandoned)
 	}
 	c.Unserved = true
-	target, err := drivers.Directory(c.DataDir).Target(&config, true)
+	target, err := registry.Directory(c.DataDir).Target(&config, true)
 	if err != nil {
 		return err
 	}

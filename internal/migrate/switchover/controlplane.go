@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/keelson-io/keelson/pkg/etcddir"
-	"github.com/keelson-io/keelson/pkg/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 )
 
 // openEtcd fails while etcd runs.

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 )
 
 const (

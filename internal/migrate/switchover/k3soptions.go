@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 const (

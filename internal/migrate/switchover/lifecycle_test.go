@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 )
 
 // answer gives the API a fixed answer for one path, and returns the bodies of the requests for it.

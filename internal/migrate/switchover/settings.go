@@ -11,8 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/keelson-io/keelson/internal/settings/generated"
-	"github.com/keelson-io/keelson/pkg/durable"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/config/generated"
 )
 
 // settingSteps returns the changes to keelson's settings without which the node would be worse off.

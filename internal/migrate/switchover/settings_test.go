@@ -3,7 +3,7 @@ package switchover_test
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/settings/generated"
+	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 

@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 
-	"github.com/keelson-io/keelson/internal/base/dialing"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
-	"github.com/keelson-io/keelson/pkg/listen"
+	"github.com/keelson-io/keelson/internal/net/dialing"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
 // The keys of a migration are copied with the data, so both datastores have them.

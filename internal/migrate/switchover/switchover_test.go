@@ -12,11 +12,11 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 const ownEndpoint = `datastore-endpoint: "unix:///run/keelson/keelson.sock"`

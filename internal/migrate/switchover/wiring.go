@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/pkg/etcddir"
+	"github.com/keelson-io/keelson/internal/storage/etcddir"
 )
 
 // ErrOwnDatastore is a refusal of CheckJoin.

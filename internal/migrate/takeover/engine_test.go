@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
 // TestMarkAfterCommit: MyISAM would keep a mark whose transaction fails, and the stale rows would count as current.

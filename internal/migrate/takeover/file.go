@@ -16,13 +16,13 @@ import (
 	"github.com/sirupsen/logrus"
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 )
 
 // keelson's files are beside kine's file, and have its name with these suffixes. The import is
@@ -66,11 +66,11 @@ func openTable(path string) (*table, error) {
 
 // source opens the data in a directory of keelson.
 func (f *file) source(ctx context.Context, log *logrus.Entry, dir string) (snapshot.Source, error) {
-	return drivers.Directory(dir).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+	return registry.Directory(dir).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
 }
 
 func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (s fileStatus, err error) {
-	target, err := drivers.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
+	target, err := registry.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
 	if err == nil {
 		err = target.Check(ctx)
 	}
@@ -204,10 +204,10 @@ func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (er
 	if err := t.create(ctx); err != nil {
 		return err
 	}
-	if restored, err := t.restore(ctx, drivers.Directory(f.dir())); restored || err != nil {
+	if restored, err := t.restore(ctx, registry.Directory(f.dir())); restored || err != nil {
 		return err
 	}
-	target, err := drivers.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
+	target, err := registry.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)
 	if err != nil {
 		return err
 	}

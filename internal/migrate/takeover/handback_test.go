@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestExportWithoutTakeover: after keelson import, the newer data is elsewhere, so an export needs a source.

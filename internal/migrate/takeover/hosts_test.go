@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
 )
 
 // TestOldPrimaryIsBack: the first host of the URL accepts writes, but has stale data.

@@ -16,9 +16,9 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/keelson-io/keelson/internal/base/lookup"
+	"github.com/keelson-io/keelson/internal/net/lookup"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
 // mysqlServer is an endpoint in the notation of Go's driver, and in keelson's.

@@ -14,9 +14,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
 // defaultDatabase is kine's.

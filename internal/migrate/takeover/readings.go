@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/keelson-io/keelson/internal/base/endpoint"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
 )
 
 // Parse reads the value of kine's --endpoint. It opens nothing, and its errors never repeat

@@ -8,14 +8,14 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers"
 	pgdriver "github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 // TestKineURLAsDatastore: with kine's URL, a plain start or restore does not silently use
@@ -97,7 +97,7 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 	t.Parallel()
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")} // its user is keelson
 	restore := func(url string) {
-		place, err := drivers.Place(url, "")
+		place, err := registry.Place(url, "")
 		testaid.Must(t, err)
 		target, err := place.Target(&driver.Config{Logger: quiet}, false)
 		testaid.Must(t, err)
@@ -134,7 +134,7 @@ func TestRestoreWithSearchPath(t *testing.T) {
 	s.url += "&search_path=k3s"
 	s.keelsonHas("")
 	restore := func(url string) error {
-		place, err := drivers.Place(url, "")
+		place, err := registry.Place(url, "")
 		testaid.Must(t, err)
 		target, err := place.Target(&driver.Config{Logger: quiet}, true)
 		if err == nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
 // In a database server, the table named stateTable has one number: the position of keelson's
@@ -54,7 +54,7 @@ type connection struct {
 
 // checkDatastore checks the URL of keelson's data. Its error does not name --datastore, which the user has not set.
 func checkDatastore(url string) error {
-	_, err := drivers.Place(url, "")
+	_, err := registry.Place(url, "")
 	return cmp.Or(errors.Unwrap(err), err)
 }
 
@@ -182,7 +182,7 @@ var errOvertaken = errors.New("another replica has taken over meanwhile")
 // importTable imports the table if keelson's log is still at position. The import locks the
 // head of the log, so other replicas wait here, and then find that it has moved.
 func (c *connection) importTable(ctx context.Context, log *logrus.Entry, position int64) error {
-	place, err := drivers.Place(c.datastore, "")
+	place, err := registry.Place(c.datastore, "")
 	if err != nil {
 		return err
 	}
@@ -344,7 +344,7 @@ func (c *connection) checkKineStopped(ctx context.Context) error {
 
 // openIdle returns keelson's data, unless a server uses it.
 func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.Source, error) {
-	place, err := drivers.Place(c.datastore, "")
+	place, err := registry.Place(c.datastore, "")
 	if err != nil {
 		return nil, err
 	}

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
 )
 
 const fencedName = sqllog.KineFencedName

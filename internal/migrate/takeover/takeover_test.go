@@ -12,17 +12,17 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/drivers"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
 )
 
 var quiet = logrus.NewEntry(&logrus.Logger{Out: io.Discard, Formatter: new(logrus.TextFormatter)})
@@ -71,8 +71,8 @@ func (s subject) take() (place driver.Offline) {
 		if err != nil {
 			return err
 		}
-		if place = drivers.Directory(dir); dir == "" {
-			place, err = drivers.Place(url, "")
+		if place = registry.Directory(dir); dir == "" {
+			place, err = registry.Place(url, "")
 		}
 		return errors.Join(err, e.Confirm(s.t.Context()))
 	}))

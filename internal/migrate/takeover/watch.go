@@ -7,7 +7,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/pkg/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/snapshot/kine"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/internal/format/rolemark"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 )
 
 // backup is a tenant's keys and leases, with its role and users.

@@ -5,7 +5,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // TestDisabledStaysDisabled: only Resume gives back access that an administrator took away.

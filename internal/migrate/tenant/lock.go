@@ -10,8 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
 	"github.com/keelson-io/keelson/internal/base/waiting"
-	"github.com/keelson-io/keelson/internal/format/rolemark"
 )
 
 // lockTTL is how many seconds a killed command blocks the next one.

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/format/rolemark"
-	"github.com/keelson-io/keelson/pkg/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // receive returns the tenant that can take the keys of from, and claims it if it is missing.

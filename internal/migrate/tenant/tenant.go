@@ -39,8 +39,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/format/rolemark"
-	"github.com/keelson-io/keelson/pkg/auth"
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
 )
 
 var (

@@ -12,11 +12,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/format/rolemark"
+	"github.com/keelson-io/keelson/internal/auth/rolemark"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/historypb"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 var forced = RestoreOptions{Force: true, Bump: 1_000_000_000}

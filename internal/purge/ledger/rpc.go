@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
-	"github.com/keelson-io/keelson/internal/format/purge"
-	"github.com/keelson-io/keelson/pkg/historypb"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/history/pack"
+	"github.com/keelson-io/keelson/internal/purge"
 )
 
 func call(ctx context.Context, conn grpc.ClientConnInterface, method string, request any) (s purge.State, _ error) {

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/backup/service"
-	"github.com/keelson-io/keelson/internal/format/purge"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/store"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // Node is the part of a cluster node that purges need.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/defrag"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Reclaim starts only if it can free at least reclaimBytes: it has to write, too. If it

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Sole implements the part of Log that concerns other servers, for a log that only one

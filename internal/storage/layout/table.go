@@ -87,8 +87,8 @@ var Table = []Entry{
 	{Database + "-shm", "pkg/drivers/sqlite", Sidecar, Refused, Remove, Remove, Remove, SetAside, Copy, Open},
 	{Database + "-journal", "pkg/drivers/sqlite", Sidecar, Missing, Remove, Remove, Keep, Keep, Omit, Open},
 	{Journal, "pkg/drivers/sqlite", Sidecar, Refused, Remove, Remove, Remove, SetAside, Copy, Guarded},
-	{History, "pkg/archive", Loose, Reported, Replace, Remove, Remove, Keep, Copy, Guarded},
-	{BackupID, "pkg/datadir", Label, Reported, Replace, Replace, Remove, Keep, Copy, Guarded},
+	{History, "internal/history/archive", Loose, Reported, Replace, Remove, Remove, Keep, Copy, Guarded},
+	{BackupID, "internal/storage/datadir", Label, Reported, Replace, Replace, Remove, Keep, Copy, Guarded},
 	{Lineage, "internal/backup/lineage", Loose, Missing, Update, Update, Remove, Keep, Copy, Guarded},
 	{Recovery, "internal/cluster/memberfile", Loose, Missing, Update, Update, Remove, Keep, Copy, Guarded},
 	{Raft, "pkg/raftlog", Member, Refused, Replace, Replace, Remove, Remove, Copy, Guarded},
@@ -97,12 +97,12 @@ var Table = []Entry{
 
 	// The state of the server and its jobs.
 	{Lazy, "pkg/drivers/sqlite", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
-	{LessorTerm, "pkg/datadir", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
+	{LessorTerm, "internal/storage/datadir", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
 	{Crashes, "internal/base/startup", Label, Missing, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{LastDatastore, "pkg/embed", Label, Refused, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{Seat, "internal/cluster/memberfile", Loose, Missing, Update, Update, Keep, Update, Omit, Guarded},
 	{Recovering, "internal/cluster/memberfile", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
-	{Inherited, "internal/settings/generated", Loose, Refused, Keep, Keep, Keep, Keep, Omit, Guarded}, // Missing without permission
+	{Inherited, "internal/config/generated", Loose, Refused, Keep, Keep, Keep, Keep, Omit, Guarded}, // Missing without permission
 	{Purges, "internal/purge/ledger", Loose, Reported, Replace, Remove, Keep, Keep, Omit, Guarded},
 	{Purged, "internal/purge/purger", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{BackupLocation, "internal/backup/continuous", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
@@ -113,10 +113,10 @@ var Table = []Entry{
 	{Retentions, "internal/backup/protection", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Rehearsal, "internal/backup/restore", Loose, NotRead, Update, Keep, Keep, Keep, Omit, Guarded},
 	{EtcdImport, "pkg/embed", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Guarded}, // the commands refuse such a directory
-	{Certificates, "pkg/listen", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
-	{"keelson.sock", "pkg/listen", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{"keelson.reserve-[0-9]*", "pkg/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{"member", "pkg/etcddir", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Open},
+	{Certificates, "internal/net/listen", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Open},
+	{"keelson.sock", "internal/net/listen", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{"keelson.reserve-[0-9]*", "internal/storage/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{"member", "internal/storage/etcddir", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Open},
 
 	// The entries of Raft. They go wherever that directory goes.
 	{Raft + "/" + Identity, "pkg/raftlog", Member, Refused, Replace, Replace, Remove, Remove, Copy, Guarded},
@@ -130,17 +130,17 @@ var Table = []Entry{
 	{Raft + "/" + Forced, "pkg/raftlog", Member, Missing, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{Raft + "/" + Received, "pkg/raftlog", Member, Refused, Remove, Remove, Remove, Remove, Copy, Guarded},
 	{Raft + "/receiving-*", "pkg/raftlog", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
-	{Claimed, "pkg/cluster", Member, Refused, Remove, Remove, Remove, Remove, Copy, Guarded},
-	{Removed, "pkg/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
-	{ForceUsed, "pkg/cluster", Member, NotRead, Replace, Replace, Remove, Remove, Copy, Guarded},
-	{ForceConfirmed, "pkg/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
+	{Claimed, "internal/cluster", Member, Refused, Remove, Remove, Remove, Remove, Copy, Guarded},
+	{Removed, "internal/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
+	{ForceUsed, "internal/cluster", Member, NotRead, Replace, Replace, Remove, Remove, Copy, Guarded},
+	{ForceConfirmed, "internal/cluster", Member, NotRead, Remove, Remove, Remove, Remove, Copy, Guarded},
 
 	// Backups, and copies of earlier data.
 	{Snapshots, "internal/backup/service", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Open},
 	{BeforeRestore + "*", "internal/backup/restore", Loose, Reported, Update, Update, Update, Keep, Omit, Open},
 	{BeforeRepair + "*", "internal/storage/repair", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Guarded},
-	{BeforeRejoin, "pkg/cluster", Loose, NotRead, Keep, Keep, Keep, Replace, Omit, Open},
-	{"member.before-keelson*", "pkg/etcddir", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{BeforeRejoin, "internal/cluster", Loose, NotRead, Keep, Keep, Keep, Replace, Omit, Open},
+	{"member.before-keelson*", "internal/storage/etcddir", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
 
 	// Temporary entries, which a kill can leave behind.
 	{NewRaft, "pkg/raftlog", Loose, NotRead, Update, Update, Keep, Keep, Omit, Guarded},
@@ -148,11 +148,11 @@ var Table = []Entry{
 	{Database + ".new", "pkg/drivers/sqlite", Loose, NotRead, Remove, Remove, Keep, Keep, Omit, Open},
 	{Database + ".new-*", "pkg/drivers/sqlite", Loose, NotRead, Remove, Remove, Keep, Keep, Omit, Open},
 	{Database + ".copy-*", "pkg/drivers/sqlite", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{Inherited + ".new", "internal/settings/generated", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{"keelson.try", "pkg/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{"keelson.reserve-try", "pkg/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{".keelson-*.partial", "pkg/durable", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
-	{".keelson-[0-9]*", "pkg/snapshot", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{Inherited + ".new", "internal/config/generated", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{"keelson.try", "internal/storage/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{"keelson.reserve-try", "internal/storage/space", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{".keelson-*.partial", "internal/base/durable", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
+	{".keelson-[0-9]*", "internal/snapshot", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
 	{".keelson-upload-*", "internal/storage/objstore", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
 	{".keelson-probe-*", "internal/health", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},
 	{".probe-*", "internal/backup/restore", Loose, NotRead, Keep, Keep, Keep, Keep, Omit, Open},

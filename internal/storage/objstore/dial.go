@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/net/lookup"
 )
 
 // WithTimeout is context.WithTimeoutCause for calls of a Store, but does not count name lookups. A

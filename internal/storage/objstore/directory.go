@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/paced"
-	"github.com/keelson-io/keelson/pkg/durable"
 )
 
 // Directory is a Store in the file system. Create needs hard links. Keep renames files, so they

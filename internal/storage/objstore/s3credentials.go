@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/keelson-io/keelson/internal/base/lookup"
 	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
 

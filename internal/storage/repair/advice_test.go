@@ -7,11 +7,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/auth"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // withAuth is stopped with a user in record 5, a login in record 6, and a deleted user in record 7.

@@ -19,12 +19,12 @@ import (
 	"modernc.org/libc"
 	lib "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/cli/root"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/cmd"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (
@@ -188,7 +188,7 @@ func contents(t *testing.T, dir string) map[string]string {
 func keelson(t *testing.T, args ...string) (output string, ok bool) {
 	t.Helper()
 	var out bytes.Buffer
-	root := cmd.New()
+	root := root.New()
 	root.SetArgs(args)
 	root.SetOut(&out)
 	root.SetErr(&out)

@@ -5,7 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // emptyLogin returns a login without a token if row is a login whose key or checksum is damaged.

@@ -21,11 +21,11 @@ import (
 
 	codes "modernc.org/sqlite/lib"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // correctable is the size up to which a CRC-32 can be trusted to locate one flipped bit. Other

@@ -16,19 +16,19 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
-	"github.com/keelson-io/keelson/internal/format/bump"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/storage/check"
+	"github.com/keelson-io/keelson/internal/storage/datadir"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/storage/space"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/datadir"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // Options are the options of Run.
@@ -88,7 +88,7 @@ func Run(ctx context.Context, opt Options) (*Report, error) {
 }
 
 func (r *repair) command() string {
-	return remedy.RepairCommand(filepath.Join(r.Dir, layout.Database))
+	return hints.RepairCommand(filepath.Join(r.Dir, layout.Database))
 }
 
 func (r *repair) restoreAdvice() string {
@@ -213,7 +213,7 @@ For that, or if no node is undamaged, stop this node and repair a copy of its da
     mkdir -m 700 %[2]s && cp -a %[1]s/%[3]s* %[2]s && %[4]s
 If this node is ahead, or no node is undamaged, start keelson with --data-dir=%[2]s, as the owner of that directory, and without --join, --cluster-size and the --initial-cluster flags. Point any --wal-dir at an empty directory. It begins a new cluster, without the history and without the last writes if only the Raft log has them.
 Make these settings permanent, and never start this or another old node with its data again: it would serve the old data`,
-		shellquote.Word(r.Dir), shellquote.Word(alone), layout.Database, remedy.BumpCommand(filepath.Join(alone, layout.Database)))
+		shellquote.Word(r.Dir), shellquote.Word(alone), layout.Database, hints.BumpCommand(filepath.Join(alone, layout.Database)))
 }
 
 // raise decides on the new revision: above all that clients can have seen, if anything is or

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/check"
 )
 
 // AuthOff is the warning for open data that takes the place of data that may have been protected.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/storage/check"
 	"github.com/keelson-io/keelson/internal/storage/repair"
-	"github.com/keelson-io/keelson/pkg/check"
 )
 
 func TestUnknownLossAdvisesAReviewOfUsers(t *testing.T) {

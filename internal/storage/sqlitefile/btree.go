@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // The layout of a table b-tree; see the package comment.

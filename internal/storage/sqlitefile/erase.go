@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Eraser zeroes the unused bytes in the pages of a table. File and Write must go through

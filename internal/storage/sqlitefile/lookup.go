@@ -11,7 +11,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Lookup reads single values from a database that is in use. Its methods may be called

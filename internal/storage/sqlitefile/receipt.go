@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Receipt records the newest commit of batches outside SQLite's files, which any SQLite program

@@ -11,7 +11,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // SQLite takes the first frame of the WAL with a wrong checksum for the end of the log.

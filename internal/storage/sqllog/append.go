@@ -8,9 +8,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/pace"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (

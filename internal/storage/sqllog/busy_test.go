@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Only the id of the batch that an instance read last proves that the next batches follow it,

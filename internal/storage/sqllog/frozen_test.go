@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // transfer is a write that sends or receives a large value while it has the head's lock.

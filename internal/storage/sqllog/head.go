@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Head is the head row.

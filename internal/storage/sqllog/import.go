@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/clusterid"
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // These limit how much an Importer buffers. On a slow network it sends less at a time, since

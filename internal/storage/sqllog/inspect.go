@@ -12,12 +12,12 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
-	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/check"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
 )
 
 // Inspector reads one snapshot of a database that may be damaged. It needs no Pool and
@@ -164,9 +164,9 @@ func (in Subject) checkTables(ctx context.Context, c *check.Checker) error {
 		switch {
 		case err != nil && in.log.Errors.Class(err).NoTables:
 			f.Problem = fmt.Sprintf("the table %s (keelson_%[1]s on MySQL) is missing", table)
-			f.Advice = remedy.SaveAndRestore
+			f.Advice = hints.SaveAndRestore
 		case in.Damage(err):
-			f.Problem, f.Advice = fmt.Sprintf("the table %s cannot be read: %s", table, err), remedy.SaveAndRestore+"; if that fails, restore a backup"
+			f.Problem, f.Advice = fmt.Sprintf("the table %s cannot be read: %s", table, err), hints.SaveAndRestore+"; if that fails, restore a backup"
 		case errors.Is(err, in.log.ErrUnavailable):
 			return err
 		case err != nil:

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // TestEncryptedKey: both drivers say that a client key is encrypted, and how to decrypt it.

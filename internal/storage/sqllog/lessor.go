@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/lease/deadlines"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

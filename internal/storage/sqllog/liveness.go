@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
 // KeepAlive sends heartbeats on q.

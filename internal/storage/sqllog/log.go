@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/lease/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/pace"
-	"github.com/keelson-io/keelson/internal/storage/patience"
-	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/patience"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (

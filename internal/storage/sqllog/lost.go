@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Lineage identifies the history of a database: its epoch, and the batch at a position.

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // modelTables is the state of a modelDB after one commit. It does not change afterwards.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // provisional has the batches that the store has got but not awaited yet, and knows how far the log is durable.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/storage/pace"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Tail implements eventlog.Log. It returns fewer batches than requested if they have

@@ -7,10 +7,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/pace"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Rebase lets an Append follow the batches of other instances.

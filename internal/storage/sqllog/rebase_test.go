@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // pipelined is a log that was opened as a server does.

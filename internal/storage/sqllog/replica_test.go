@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
+	"github.com/keelson-io/keelson/internal/testaid/servertest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestWritableReplica: a replica without read_only is first in the URL, but its source is used.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lessor/duty"
+	"github.com/keelson-io/keelson/internal/lease/duty"
 )
 
 // notePrefix begins the rows of the roster's table that have a duty.Note. No instance has such a name, so

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/pace"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 )
 
 // A batch is built under the lock, but its values are those of the store's previous attempt. So a slow link

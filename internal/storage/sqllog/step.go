@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // A crash or a failover takes back the newest commits, of any kind. An append names the batch before it, so it cannot follow one that

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/lease/deadlines"
 )
 
 // The time of the renewal of lease 0, in milliseconds, is the number of the lessor's term. Each claim that takes the role reads the

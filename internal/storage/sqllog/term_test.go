@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/lessor/deadlines"
+	"github.com/keelson-io/keelson/internal/lease"
+	"github.com/keelson-io/keelson/internal/lease/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/lease"
 )
 
 // lessor is an instance that takes the lessor's role when the test says so.

@@ -7,9 +7,9 @@ import (
 	"math"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/pace"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestCommitterLeavesSlowBorrower: a call that has borrowed the committer's connection, and then

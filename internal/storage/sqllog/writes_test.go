@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/lease"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/lease"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestRefusedWritesAreReported: a database that answers reads but refuses writes fails the

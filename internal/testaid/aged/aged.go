@@ -20,8 +20,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/snapshot/remote"
 )
 
 // Objects that questions can name.

@@ -18,9 +18,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
+	"github.com/keelson-io/keelson/internal/cli/root"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/cmd"
 )
 
 // AuthOff warns that a copy has no authentication.
@@ -48,7 +48,7 @@ func Main(m *testing.M) {
 	}
 	if os.Getenv(beCommand) != "" {
 		_ = os.Unsetenv(beCommand)
-		os.Exit(cmd.Execute(os.Args[1:]))
+		os.Exit(root.Execute(os.Args[1:]))
 	}
 	_ = os.Setenv("TZ", "UTC") // commands print local times
 	os.Exit(m.Run())
@@ -153,7 +153,7 @@ func RunOn(t *testing.T, h system.Host, environ []string, args ...string) (stdou
 	var out, errs bytes.Buffer
 	overdue := time.AfterFunc(5*time.Minute, func() { testaid.Abort(t, "keelson %s hangs", strings.Join(args, " ")) })
 	defer overdue.Stop()
-	code = cmd.Run(cli.WithHost(testaid.UntilAbort(t), h), args, environ, &out, &errs)
+	code = root.Run(cli.WithHost(testaid.UntilAbort(t), h), args, environ, &out, &errs)
 	return out.String(), errs.String(), code
 }
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // Ready is logged when a server has started.

@@ -4,8 +4,8 @@ package memsource
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/internal/format/mvcc"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 )
 
 // Source has the state Summary and the records Log.

@@ -11,13 +11,13 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/memlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/storage/check"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/archive"
-	"github.com/keelson-io/keelson/pkg/check"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/eventlog/memlog"
-	"github.com/keelson-io/keelson/pkg/snapshot"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 // Driver is the driver of data in memory.

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (

@@ -16,10 +16,10 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/base/lookup"
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestDefragment: the documented privileges are enough, a failure names its cause, and only

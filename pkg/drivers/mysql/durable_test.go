@@ -8,9 +8,9 @@ import (
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // TestTailCommitsFirst: without a binary log, a visible batch may not be on disk yet, so a

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 func (l *Log) FailAppend(persisted bool) { l.core.FailAppend(persisted) }

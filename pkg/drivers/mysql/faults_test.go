@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // faults implements sharedtest.Server for the server of the tests.

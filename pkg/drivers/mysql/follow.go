@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // These are the pauses between two queries for the head. The database notifies nobody of

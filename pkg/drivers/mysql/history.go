@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/archive"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

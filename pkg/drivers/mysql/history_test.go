@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
-	"github.com/keelson-io/keelson/pkg/drivers/mysql/mytest"
 )
 
 // TestHiddenHistory: a table that the user cannot see is not an empty history, but a missing one is.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/snapshot/datalog"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
 // silenceLimits let the server end the session of a dead client: between statements, in the

@@ -6,9 +6,9 @@ import (
 	"database/sql"
 	"database/sql/driver"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
 const codeBinlogCache = 1197 // max_binlog_cache_size is exceeded

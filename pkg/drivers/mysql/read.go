@@ -9,9 +9,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Statements on the log name their index: with the statistics of a small table, the optimizer

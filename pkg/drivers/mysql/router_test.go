@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/proxy"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestRouterWithoutServer: while its server is down, a proxy greets with a client library's

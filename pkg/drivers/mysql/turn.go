@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
-	"github.com/keelson-io/keelson/internal/storage/pace"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

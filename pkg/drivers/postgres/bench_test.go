@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // BenchmarkNotify appends batches of one record alternately with and without a

@@ -3,8 +3,8 @@ package postgres_test
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestByteaOutput reads keys and values that arrive as text in the server's older format.

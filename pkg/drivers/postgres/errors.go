@@ -10,10 +10,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // The sentinels of Open, besides those of package eventlog.
@@ -193,7 +193,7 @@ func classify(err error) error {
 		return sqllog.ExplainNoTable(err)
 	}
 	if e.Code == codeNoPrivilege && e.Routine == "aclcheck_error" { // not row-level security
-		return advice.Hint(err, "; %s", remedy.GrantRights)
+		return advice.Hint(err, "; %s", hints.GrantRights)
 	}
 	if e.Code == codeTypeMismatch { // Pgpool's own replication modes rewrite statements that use now()
 		return advice.Hint(err, "; if a connection pooler rewrites statements, %s", pgpoolAdvice)

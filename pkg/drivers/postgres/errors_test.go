@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/keelson-io/keelson/internal/storage/remedy"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestStartingHost: a primary in crash recovery is awaited, but a warm standby is not.
@@ -63,7 +63,7 @@ func TestPoolerLosesServer(t *testing.T) {
 
 // TestMissingPrivilege: tables that an administrator has restored belong to another role.
 func TestMissingPrivilege(t *testing.T) {
-	if err := classify(&pgconn.PgError{Code: codeNoPrivilege, Routine: "aclcheck_error"}); !strings.HasSuffix(err.Error(), remedy.GrantRights) {
+	if err := classify(&pgconn.PgError{Code: codeNoPrivilege, Routine: "aclcheck_error"}); !strings.HasSuffix(err.Error(), hints.GrantRights) {
 		t.Errorf("no advice: %v", err)
 	}
 }

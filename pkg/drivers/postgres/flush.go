@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 )
 
 // TestHiddenVersion: tables that only look empty are not taken for an interrupted restore.

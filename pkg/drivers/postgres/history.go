@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5/stdlib"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

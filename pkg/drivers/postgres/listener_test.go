@@ -13,8 +13,8 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
 )
 
 // TestDeadListener: a session that no longer takes its notifications is ended.

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
 // limitSilence returns a statement that lets the server end the session if its client is

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // pipes is a schema whose commits can be held back, with one durable batch.

@@ -3,7 +3,7 @@ package postgres_test
 import (
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestLargePositions: the server infers the types of parameters, and may choose 32 bits.

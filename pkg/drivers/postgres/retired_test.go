@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestRetiredWhileInDoubt: an instance that adopts a retired guard by raising it does not append.

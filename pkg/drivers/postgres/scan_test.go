@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestScansAtOnce: Scans that begin together, on the smallest pool, leave connections for

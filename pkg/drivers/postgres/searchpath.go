@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -19,7 +19,7 @@ import (
 const searchPathIgnored = "search_path does not select keelson's schema, so all clusters whose URLs differ only in search_path share the data in schema " + DefaultSchema
 
 var (
-	errSearchPath = fmt.Errorf("%w: %s. If "+remedy.KineMode+" uses this URL, and kine's table is in a schema S other than public, add schema=keelson_S. "+
+	errSearchPath = fmt.Errorf("%w: %s. If "+hints.KineMode+" uses this URL, and kine's table is in a schema S other than public, add schema=keelson_S. "+
 		"Otherwise add schema=NAME to the URL, with a different name for each cluster", ErrURL, searchPathIgnored)
 	errSearchPathImport = fmt.Errorf("nothing was changed: %w, or schema=%s if you mean that schema", errSearchPath, DefaultSchema)
 
@@ -70,7 +70,7 @@ func (l *Log) warnOfSearchPath() {
 	}
 }
 
-var errKineSchema = fmt.Errorf("%w: "+remedy.KineMode+" stores this database's data in the schema", ErrURL)
+var errKineSchema = fmt.Errorf("%w: "+hints.KineMode+" stores this database's data in the schema", ErrURL)
 
 // selectKine returns the schema of kine's table, whether a takeover has fenced the table, and
 // whether the schema $1 would come first in the default search_path.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
 // TestCompactLargeValues: each statement of a compaction is small, so no timeout undoes it forever.

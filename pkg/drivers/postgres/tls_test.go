@@ -14,14 +14,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/servertest"
+	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/servertest"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog/sharedtest"
-	"github.com/keelson-io/keelson/pkg/listen/certtest"
 )
 
 // startTLS starts a server with TLS on a port of 127.0.0.1, with a certificate for that

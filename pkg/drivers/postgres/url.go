@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/storage/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/libpq"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 

@@ -6,7 +6,7 @@ import (
 	"database/sql"
 	"errors"
 
-	"github.com/keelson-io/keelson/pkg/check"
+	"github.com/keelson-io/keelson/internal/storage/check"
 )
 
 // Counters are the data beside the records: the head, and what compaction has deleted.

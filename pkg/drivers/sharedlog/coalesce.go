@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Calls lets callers that come during a call share the next one. T has the question and

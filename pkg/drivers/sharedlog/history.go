@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/storage/heartbeat"
-	"github.com/keelson-io/keelson/pkg/archive"
+	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
 // History reads the history of a database, which a table there keeps for all servers. The reads of a question share

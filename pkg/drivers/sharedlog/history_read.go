@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/pack"
+	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
 // sharedConnTime is short, because only a new connection notices that another host has become the primary.

@@ -1,6 +1,6 @@
 package sharedlog
 
-import "github.com/keelson-io/keelson/pkg/eventlog"
+import "github.com/keelson-io/keelson/internal/eventlog"
 
 // Loader checks that the records of a Load are complete and in order.
 type Loader struct {

@@ -7,10 +7,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/internal/storage/pipeline"
-	"github.com/keelson-io/keelson/internal/storage/rebase"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Store is a database that several servers may use. L is the driver's log.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const (

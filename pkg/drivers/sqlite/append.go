@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const insertRecord = "INSERT INTO log (seq, revision, batch, header, key, value) VALUES (?, ?, ?, ?, ?, ?)"

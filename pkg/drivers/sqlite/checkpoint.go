@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // Only keelson makes checkpoints, which copy the WAL into the database:

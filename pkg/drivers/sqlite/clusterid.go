@@ -3,7 +3,7 @@ package sqlite
 import (
 	"context"
 
-	"github.com/keelson-io/keelson/internal/format/clusterid"
+	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 )
 
 // The table cluster has the cluster ID in at most one row. It is not a migration: a file

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/defrag"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	modernc "modernc.org/sqlite"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // conn is one SQLite connection, used through database/sql/driver. The pool, the

@@ -1,8 +1,8 @@
 package sqlite
 
 import (
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // checkEnd returns an ErrCorrupt if damage may hide the newest rows. A cluster node needs no

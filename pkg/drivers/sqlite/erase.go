@@ -14,10 +14,10 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/internal/storage/space"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // A deleted value can remain in these places, and Defragment erases it from each:

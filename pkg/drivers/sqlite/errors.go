@@ -7,10 +7,10 @@ import (
 	codes "modernc.org/sqlite/lib"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/space"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // The sentinels of Open, besides those of package eventlog.
@@ -37,15 +37,15 @@ func (l *Log) advise(err error, copied bool) error {
 	switch {
 	case errors.Is(err, sqlitefile.ErrMissing):
 		if !copied {
-			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, remedy.BumpCommand(l.path))
+			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, hints.BumpCommand(l.path))
 		}
 		return nil
 	case !errors.Is(err, eventlog.ErrCorrupt):
 		return err
 	case copied: // l.path is temporary
-		return advice.Hint(err, remedy.RepairCopy)
+		return advice.Hint(err, hints.RepairCopy)
 	}
-	return advice.Hint(err, "; %s", remedy.RepairAdvice(l.path))
+	return advice.Hint(err, "; %s", hints.RepairAdvice(l.path))
 }
 
 // full returns the error of a write that has found no space.

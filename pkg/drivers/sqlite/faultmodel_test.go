@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // model says what the log must contain.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 	codes "modernc.org/sqlite/lib"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // failedSync is SQLite's error for a failed fsync.

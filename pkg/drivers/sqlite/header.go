@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // IsDatabase reports whether the file at path is a database of a Log, of any version. It
@@ -43,7 +43,7 @@ func checkFile(path string) error {
 	case string(header[:n]) == cutOff, string(header[:n]) == begun:
 		return layout.ErrImporting
 	case strings.HasPrefix(string(header[:n]), sqlitefile.Repairing):
-		return advice.Hint(fmt.Errorf("%w: a repair was interrupted", eventlog.ErrCorrupt), "; to finish it, run: %s", remedy.RepairCommand(path))
+		return advice.Hint(fmt.Errorf("%w: a repair was interrupted", eventlog.ErrCorrupt), "; to finish it, run: %s", hints.RepairCommand(path))
 	case header == [100]byte{}:
 		return fmt.Errorf("%w: it has only zeros", errHeader)
 	case !isSQLite && id != applicationID:

@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // inspected returns the rows that SQLite finds in the database in dir, and the problems

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // journalPut journals a batch of one put, and appends it if it is to be in the database.

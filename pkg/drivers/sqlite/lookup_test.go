@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // valueOf returns the value of record seq. Some values need overflow pages.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"os"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/space"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // receipts writes a sqlitefile.Receipt for each commit of batches. It has a separate descriptor

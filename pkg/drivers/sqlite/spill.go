@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/format/bump"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // spillBytes bounds the batches that are not durable.
@@ -94,7 +94,7 @@ func (l *Log) Spill(batch *eventlog.Batch) []byte {
 	if _, err := s.file.WriteAt(entry, block*spillBlock); err != nil {
 		_, _ = s.file.WriteAt(make([]byte, entryHeader), block*spillBlock) // in case the missing bytes were there already
 		if !s.failing() {
-			l.logger.WithError(err).Warn(remedy.LazyFlag + " cannot write its file, so lease renewals and Events wait for the disk; it resumes once " + filepath.Dir(s.file.Name()) + " has space")
+			l.logger.WithError(err).Warn(hints.LazyFlag + " cannot write its file, so lease renewals and Events wait for the disk; it resumes once " + filepath.Dir(s.file.Name()) + " has space")
 		}
 		s.failed.Store(new(now))
 		return nil
@@ -158,7 +158,7 @@ func (l *Log) takeSpill(reader bool) error {
 		if err := l.appendAll(batches); err != nil {
 			return err
 		}
-		l.logger.WithField("batches", len(batches)).Info("recovered the writes that " + remedy.LazyFlag + " had not synced yet")
+		l.logger.WithField("batches", len(batches)).Info("recovered the writes that " + hints.LazyFlag + " had not synced yet")
 	}
 	var jump *eventlog.Batch
 	err := l.noteSpill(!complete && reader, func() (err error) {
@@ -172,9 +172,9 @@ func (l *Log) takeSpill(reader bool) error {
 	}
 	if raise {
 		l.head.note(jump)
-		l.logger.WithField("revision", jump.Records[0].Revision.Main).Warn("keelson ran with " + remedy.LazyFlag + " and did not stop normally, so the newest lease renewals and Events may be lost; raised the revision, so that clients list again")
+		l.logger.WithField("revision", jump.Records[0].Revision.Main).Warn("keelson ran with " + hints.LazyFlag + " and did not stop normally, so the newest lease renewals and Events may be lost; raised the revision, so that clients list again")
 	} else if !complete {
-		l.logger.Warn("this data is from a server with " + remedy.LazyFlag + " that had not stopped normally, so it may lack the newest lease renewals and Events, and a copy would reuse their revisions: to avoid that, first start the server and stop it normally")
+		l.logger.Warn("this data is from a server with " + hints.LazyFlag + " that had not stopped normally, so it may lack the newest lease renewals and Events, and a copy would reuse their revisions: to avoid that, first start the server and stop it normally")
 	}
 	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
 		return err

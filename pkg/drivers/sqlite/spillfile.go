@@ -15,11 +15,11 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/space"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/durable"
-	"github.com/keelson-io/keelson/pkg/eventlog"
-	"github.com/keelson-io/keelson/pkg/space"
 )
 
 // The spill is a file in shared memory. On a disk, the kernel would write it back, commit each
@@ -93,7 +93,7 @@ func (l *Log) createSpill() (*os.File, uint64, error) {
 		fix = "free 8 MiB there, and restart keelson"
 		l.spill.displaced.Store(true)
 	}
-	l.logger.WithError(why).Warn(remedy.LazyFlag + " cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; " + fix)
+	l.logger.WithError(why).Warn(hints.LazyFlag + " cannot use " + sharedMemory + ", so it writes more to the disk, and every crash makes clients list again; " + fix)
 	file, err := os.OpenFile(l.path+spillSuffix, os.O_RDWR, 0)
 	return file, salt, err
 }

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // checkStaleWAL is Inspector.checkStale for the holder of the lock, before SQLite opens the

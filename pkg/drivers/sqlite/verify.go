@@ -8,9 +8,9 @@ import (
 	"io/fs"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/storage/remedy"
+	"github.com/keelson-io/keelson/internal/base/hints"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
-	"github.com/keelson-io/keelson/pkg/eventlog"
 )
 
 // CheckPages makes sure that the file's pages have the format that keelson gives them. A
@@ -23,7 +23,7 @@ func (l *Log) CheckPages() error {
 	}
 	err = fmt.Errorf("%w: another program has changed its pages to %d bytes, %d of them reserved, from %d, so it cannot be copied to other nodes",
 		ErrForeign, size, reserved, pageSize)
-	return advice.Hint(err, "; to rebuild them, stop keelson and run: %s", remedy.RepairCommand(l.path))
+	return advice.Hint(err, "; to rebuild them, stop keelson and run: %s", hints.RepairCommand(l.path))
 }
 
 const selectRoot = "SELECT rootpage FROM sqlite_schema WHERE name = 'log'"

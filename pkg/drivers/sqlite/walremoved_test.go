@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/keelson-io/keelson/pkg/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestWALRemovedWhileOpen: Close saves the writes of a WAL that was removed. If it cannot

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/pkg/past"
 )
 
 // run is one run of an Application or a Kustomization. The versions of that object mark its start and its end.

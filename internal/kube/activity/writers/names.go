@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 const unknown = "unknown"

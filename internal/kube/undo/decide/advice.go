@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // Advice is a next step for the user.

@@ -10,15 +10,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/kube/undo"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/past"
-	"github.com/keelson-io/keelson/pkg/past/change"
 )
 
 // TestCases plays the cases in testdata/Cases. To add one, write its lines and run make transcripts,

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // lossOf says how deleting an object can destroy data, apart from its dependents; "" if it cannot.

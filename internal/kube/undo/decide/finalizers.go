@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/model"
-	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // PendingFinalizers returns the finalizers of operators that a deleted object waits on.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/kube/helm"
-	"github.com/keelson-io/keelson/pkg/printable"
 )
 
 // Record returns the release whose record the object is, or zero. Undo takes records back like

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // maxTrials limits the calls of one search for refused fields.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // How long after an edit a deletion can be a reaction to it.

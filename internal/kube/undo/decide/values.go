@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/nested"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/client"
-	"github.com/keelson-io/keelson/pkg/past/change"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // Path leads to a value, through the names of fields and the indexes of items.

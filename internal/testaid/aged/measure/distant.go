@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/testaid/aged"
-	"github.com/keelson-io/keelson/pkg/drivers/postgres/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 )
 
 // runDistant generates the day in a temporary PostgreSQL, and then asks through a slow link.

@@ -1,0 +1,30 @@
+// Package hints words the advice about stored data, so that the drivers and the layers below them name no
+// flag, command or manual page. They attach it themselves, because much of it goes straight to the log.
+package hints
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/keelson-io/keelson/internal/base/shellquote"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
+)
+
+// RepairCommand returns the command that repairs the database at path.
+func RepairCommand(path string) string {
+	return "keelson repair --data-dir=" + shellquote.Word(filepath.Dir(path))
+}
+
+// RepairAdvice is for files that do not fit together. A copy whose files were read at different
+// moments looks exactly like a disk that has lost acknowledged writes, so neither may just start.
+func RepairAdvice(path string) string {
+	return "either the directory was copied while keelson was running, as by tar or rsync, or its files are damaged; to recover what is intact, run: " + RepairCommand(path)
+}
+
+// BumpCommand is RepairCommand for a loss that has left no trace in the files.
+func BumpCommand(path string) string {
+	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), bump.Restore)
+}
+
+// ReturnedKeys is for the records of a shared database that a compaction has left behind.
+const ReturnedKeys = "do not restart any server yet, and follow docs/returned-keys.md"

@@ -1,0 +1,186 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/net/dialing"
+	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
+	"github.com/keelson-io/keelson/pkg/raftlog"
+)
+
+// A node that learns of its removal writes layout.Removed, and stops. At its next start it stays out, unless
+// the cluster has removed it for a deleted Kubernetes Node, and its place is still free. Then the node
+//
+//  1. records its former ID in its seat, so that it never founds a cluster, and resumes after a crash;
+//  2. moves its database to layout.BeforeRejoin, deletes its Raft log, and joins under a new ID;
+//  3. deletes the old database once it has caught up.
+//
+// The record is newer than the node's last write, so a cluster that has it has all of the node's writes. The
+// history, the purges and the identity of the backups stay in place, as when a follower receives a snapshot.
+
+// recordRemoval writes layout.Removed.
+func (r rejoiner) recordRemoval() error {
+	var text []byte
+	if r.set.automatic && r.set.tls.TrustedCAFile == "" { // with a CA, the members may never answer a node that is not one of them
+		text = []byte(layout.Unexplained)
+	}
+	return durable.Write(filepath.Join(r.dir, layout.Removed), text)
+}
+
+// checkRemoved refuses the start of a node that has learned of its removal. Its own list may
+// still have it, and so it could form a majority with other removed nodes.
+func checkRemoved(dir string) error {
+	if !layout.Inspect(dir).Removed {
+		return nil
+	}
+	marker := filepath.Join(dir, layout.Removed)
+	refusal := fmt.Errorf("%w. If the rest of the cluster is lost for good, run keelson join --recover here, or use --force-new-cluster. "+
+		"If a recovery has removed this node by mistake, stop the recovered node and keep its data, "+
+		"delete %s on each removed node, and start them", raftlog.ErrRemoved, marker)
+	return errors.Join(refusal, os.Truncate(marker, 0)) // the next start does not wait for an explanation
+}
+
+// rejoiner prepares the start of a removed node that may join again.
+type rejoiner struct{ *Node }
+
+// prepare empties the data directory of such a node, and reports whether it has done so.
+func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
+	former := memberfile.Load(r.dir).Former
+	switch {
+	case !r.set.automatic || r.set.ForceNewCluster:
+		return false, nil
+	case !r.set.known && former != 0:
+		return false, raftlog.Forget(r.dir) // what a crash has left of it
+	case !r.set.known:
+		return false, nil
+	case former == r.set.identity.Node:
+		return true, r.setAside()
+	case !layout.Inspect(r.dir).Removed || !r.cfg.Actions.Allowed(jobs.Rejoin):
+		return false, nil
+	}
+	if err := r.awaitConsent(ctx); err != nil {
+		return false, err
+	}
+	if err := sqlite.CheckImport(sqlite.ImportOptions{Dir: r.dir, Replace: true}); errors.Is(err, sqlite.ErrLocked) {
+		return false, err
+	}
+	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
+		return false, err
+	}
+	if err := memberfile.Return(r.dir, r.set.identity.Node); err != nil {
+		return false, err
+	}
+	r.cfg.Actions.Took(jobs.Rejoin, r.log, "this node was removed while it was down, because its Node was deleted: it joins again")
+	return true, r.setAside()
+}
+
+// awaitConsent returns why this node stays out. Only the first start after the removal waits for the cluster's answer.
+func (r rejoiner) awaitConsent(ctx context.Context) (refusal error) {
+	waits := layout.AwaitsReason(r.dir)
+	err := r.retry(ctx, func() error {
+		if refusal = r.ask(ctx); refusal != nil && waits && !errors.Is(refusal, departure.ErrStaysOut) {
+			return fmt.Errorf("this node was removed from the cluster, and joins again if a deleted Node was the reason. "+
+				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", refusal)
+		}
+		return nil
+	})
+	if err != nil || refusal == nil {
+		return err
+	}
+	return errors.Join(refusal, checkRemoved(r.dir))
+}
+
+// ask applies the rule here, so that a node that stays out keeps its data. The leader checks again when it adds the node.
+func (r rejoiner) ask(ctx context.Context) error {
+	targets := addresses(slices.Concat(r.set.Join, memberfile.Load(r.dir).PeerURLs))
+	nodes := sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: r.set.identity.Cluster}).nodes()
+	i := slices.IndexFunc(nodes, func(p profile) bool { return p.serves() && p.ID == p.Leader })
+	if i < 0 {
+		return errors.New("no leader answers")
+	}
+	links, err := departure.Read(ctx, r.dataAt(nodes[i].claimed()))
+	if err != nil {
+		return err
+	}
+	var all census
+	for _, p := range append(nodes, profile{Size: r.set.ClusterSize}) {
+		all.add(p, nil)
+	}
+	c := departure.Cluster{Members: nodes[i].Members, Sizes: func() []int { return all.sizes }}
+	return links.CheckReturn(c, clusterspec.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}, memberfile.IsHere(r.host, r.dir))
+}
+
+// dataAt returns the data of the member at peerURLs.
+func (n *Node) dataAt(peerURLs []string) departure.KV {
+	return func(ctx context.Context, r *pb.TxnRequest) (done *pb.TxnResponse, err error) {
+		err = fmt.Errorf("%q has no valid peer URL", peerURLs)
+		for _, address := range addresses(peerURLs) {
+			err = n.caller().Visit(address, address, func(conn *grpc.ClientConn) (err error) {
+				ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
+				defer cancel()
+				done, err = pb.NewKVClient(conn).Txn(ctx, r)
+				return err
+			})
+			if err == nil {
+				break
+			}
+		}
+		return done, err
+	}
+}
+
+// setAside can be repeated, until the node's identity goes with the Raft log.
+func (r rejoiner) setAside() error {
+	aside := filepath.Join(r.dir, layout.BeforeRejoin)
+	if err := os.MkdirAll(aside, 0o700); err != nil {
+		return err
+	}
+	for _, name := range layout.SetAsideByReturn() {
+		if err := os.Rename(filepath.Join(r.dir, name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := errors.Join(durable.Sync(aside), durable.Sync(r.dir)); err != nil {
+		return err
+	}
+	if err := layout.Unmark(r.dir); err != nil {
+		return err
+	}
+	return raftlog.Forget(r.dir)
+}
+
+// join is findCluster for a node that has set its data aside. Whatever its settings say, it only joins.
+func (r rejoiner) join(ctx context.Context) error {
+	stored := memberfile.Load(r.dir)
+	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: r.self.PeerURLs, Backup: backupNone, Former: stored.Former}}
+	c.self.Size = r.set.ClusterSize
+	defer r.serveNewcomer(c)()
+	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}
+	began := time.Now()
+	return r.retry(ctx, func() error { return r.form(ctx, c, &f, began) })
+}
+
+// finish deletes the old database of a node that has caught up. A purge would not reach it.
+func (r rejoiner) finish() {
+	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
+		r.log.WithError(err).Warn("cannot delete the data from before this node rejoined; trying again at the next start")
+	}
+}
