@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -48,7 +48,7 @@ func memberStatus(err error) error {
 // withRescue adds the advice for a damaged node to err. Replacing the node is right only
 // while other nodes have the data.
 func withRescue(err error) error {
-	if !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, runbook.Advised) {
+	if !errors.Is(err, eventlog.ErrCorrupt) || errors.Is(err, hints.Advised) {
 		return err
 	}
 	return advice.Hint(err, ". Keep this data directory. Replace the node if the others have a majority; "+

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
@@ -35,8 +35,8 @@ func TestClusterErrors(t *testing.T) {
 func TestRescueIsAdvisedOnce(t *testing.T) {
 	for err, want := range map[error]int{
 		eventlog.ErrCorrupt: 1,
-		advice.Hint(eventlog.ErrCorrupt, ": for a single server"):                 1,
-		fmt.Errorf("open: %w", runbook.Damaged.Errorf("%w", eventlog.ErrCorrupt)): 1,
+		advice.Hint(eventlog.ErrCorrupt, ": for a single server"):               1,
+		fmt.Errorf("open: %w", hints.Damaged.Errorf("%w", eventlog.ErrCorrupt)): 1,
 		eventlog.ErrLocked: 0,
 	} {
 		if got := withRescue(err); strings.Count(got.Error(), "A damaged node") != want {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
@@ -58,7 +58,7 @@ func (r *relocator) checkMoved(ctx context.Context, log *raftlog.Log) error {
 	case err == nil || !slices.ContainsFunc(member, func(address string) bool { return n.accepts(ctx, address) }):
 		r.movedFrom.Store(&m.PeerURLs)
 		n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s, so the other nodes cannot reach it. %s",
-			listed, strings.Join(n.self.PeerURLs, ","), runbook.Moved(fmt.Sprintf("%x", m.ID), n.self.PeerURLs, n.set.TokenFile != ""))
+			listed, strings.Join(n.self.PeerURLs, ","), hints.Moved(fmt.Sprintf("%x", m.ID), n.self.PeerURLs, n.set.TokenFile != ""))
 	}
 	return nil
 }

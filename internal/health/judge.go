@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 )
 
 // The limits beyond which there is a problem. docs/status.md lists them.
@@ -256,7 +256,7 @@ func (r *Report) judgeState(n *Node) {
 	case r.moved(n):
 		urls := strings.Join(n.MovedTo, ",")
 		r.add(CodeMoved, n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
-			runbook.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
+			hints.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
 	case n.Role == Learner && !n.Standby:
 		r.add(CodeLearner, n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
 	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it

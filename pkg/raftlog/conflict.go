@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
@@ -85,7 +85,7 @@ func (d *disk) conflicts(index, term uint64) bool {
 // haltOnConflict stops the node because the leader has committed another entry at index. It
 // belongs to the loop.
 func (n *node) haltOnConflict(index, term uint64) {
-	n.halted = n.retire(runbook.Conflict.Errorf("the leader has committed entry %d with term %d, but this node has committed a different one: a member has probably voted after losing data", index, term))
+	n.halted = n.retire(hints.Conflict.Errorf("the leader has committed entry %d with term %d, but this node has committed a different one: a member has probably voted after losing data", index, term))
 }
 
 // agrees reports whether Raft may see m, and stops the node if m proves a loss. It belongs
@@ -95,7 +95,7 @@ func (n *node) agrees(m *raftpb.Message) bool {
 	case raftpb.MsgHeartbeat:
 		// Its commit index is at most what this node has acknowledged to that leader.
 		if last, _ := n.disk.mem.LastIndex(); m.GetCommit() > last && m.GetTerm() >= n.raw.BasicStatus().GetTerm() {
-			n.halted = n.retire(runbook.LostEntries.Errorf("this node has acknowledged entry %d, but its Raft log ends at entry %d: its data directory is an older copy, or has lost writes", m.GetCommit(), last))
+			n.halted = n.retire(hints.LostEntries.Errorf("this node has acknowledged entry %d, but its Raft log ends at entry %d: its data directory is an older copy, or has lost writes", m.GetCommit(), last))
 			return false
 		}
 	case raftpb.MsgApp:

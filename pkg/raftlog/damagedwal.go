@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
@@ -27,7 +27,7 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 	}
 	log, err := Inspect(dir)
 	if errors.Is(err, eventlog.ErrCorrupt) {
-		return runbook.Damaged.Errorf("%w; the Raft log cannot replace what follows the damage: %w. Nothing was changed", damage, err)
+		return hints.Damaged.Errorf("%w; the Raft log cannot replace what follows the damage: %w. Nothing was changed", damage, err)
 	}
 	if err != nil || log.Durable == nil {
 		return nil // opening the Raft log reports it
@@ -41,7 +41,7 @@ func CheckDatabaseWAL(ctx context.Context, dir string) error {
 		})
 	}
 	if sqlite.Damage(err) || err == nil && last.Position < *log.Durable {
-		return runbook.Damaged.Errorf("%w; the Raft log begins after position %d, and cannot replace what follows the damage. Nothing was changed",
+		return hints.Damaged.Errorf("%w; the Raft log begins after position %d, and cannot replace what follows the damage. Nothing was changed",
 			damage, *log.Durable)
 	}
 	return nil

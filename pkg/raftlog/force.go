@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
@@ -80,7 +80,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self clusterspec.Member) 
 		return err
 	}
 	opt.Logger.WithFields(logrus.Fields{"entry": last, "term": term, "removed": left}).
-		Warn("this node is now the only member of its cluster", runbook.Forced)
+		Warn("this node is now the only member of its cluster", hints.Forced)
 	var raise []*raftpb.Entry // in the new log, so that no crash leaves the node alone at its old revision
 	if len(left) > 0 && opt.ForcedBump > 0 {
 		raise = append(raise, &raftpb.Entry{Index: new(last + 1), Term: &term, Data: eventlog.AppendBatch(nil, jump(head, opt.ForcedBump))})
@@ -137,7 +137,7 @@ func (s stored) fenceWitness(ctx context.Context, opt Options) {
 			Warn("cannot revoke the witness's vote: make sure that the other node stays off, or it may accept writes that are lost later")
 		return
 	}
-	opt.Logger.WithField("witness", w.Location).Info("revoked the witness's vote", runbook.WitnessRevoked)
+	opt.Logger.WithField("witness", w.Location).Info("revoked the witness's vote", hints.WitnessRevoked)
 }
 
 // StoredMembers returns the members that ForceNewCluster would find in the Raft log of the

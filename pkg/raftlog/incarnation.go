@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -74,11 +74,11 @@ func (l *Log) checkIncarnations(from uint64, sent raftpeer.Incarnations) error {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
 	switch {
 	case differ(sent.Sender, known.Sender):
-		return fmt.Errorf("node %x has been up before with another data directory, so node %x takes no messages from it: on node %[1]x, %[3]s", from, l.id, runbook.Rejoin)
+		return fmt.Errorf("node %x has been up before with another data directory, so node %x takes no messages from it: on node %[1]x, %[3]s", from, l.id, hints.Rejoin)
 	case l.closed.Load(): // the directory is no longer this Log's
 		return l.check()
 	case differ(sent.Receiver, known.Receiver):
-		err := l.node.retire(runbook.OtherIncarnation.Errorf("this member has been up before, and node %x knows it with another data directory: this one was emptied, restored again or replaced, and lacks the member's votes and writes", from))
+		err := l.node.retire(hints.OtherIncarnation.Errorf("this member has been up before, and node %x knows it with another data directory: this one was emptied, restored again or replaced, and lacks the member's votes and writes", from))
 		l.stop(err)
 		return err
 	case sent.Sender != "" && known.Sender == "":

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
@@ -24,7 +24,7 @@ func checkLostDatabase(dir string) error {
 	if layout.Lacks(dir, layout.Database+"-wal") && in.beginsEmpty() {
 		return nil
 	}
-	return runbook.LostDatabase.Errorf("%w: %s is missing, and the Raft log cannot replace it",
+	return hints.LostDatabase.Errorf("%w: %s is missing, and the Raft log cannot replace it",
 		eventlog.ErrCorrupt, filepath.Join(dir, layout.Database))
 }
 

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
@@ -133,7 +133,7 @@ func (d *disk) leadsTo(head eventlog.Position) error {
 	if d.reached == nil || head <= *d.reached {
 		return nil
 	}
-	return runbook.Damaged.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d, as after a disk fault or if the directory was copied while keelson was running",
+	return hints.Damaged.Errorf("%w: the end of the Raft log %s is lost: the log ends at position %d, but the database is at %d, as after a disk fault or if the directory was copied while keelson was running",
 		eventlog.ErrCorrupt, d.dir, *d.reached, head)
 }
 
@@ -142,6 +142,6 @@ func (d *disk) goesOn(head eventlog.Position) error {
 	if d.begun == nil || head >= *d.begun {
 		return nil
 	}
-	return runbook.WrongCopy.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, was copied while keelson was running, or has lost durable writes",
+	return hints.WrongCopy.Errorf("%w: the database is at position %d, but the Raft log %s begins after position %d: the database is an older copy, was copied while keelson was running, or has lost durable writes",
 		eventlog.ErrCorrupt, head, d.dir, *d.begun)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
@@ -34,7 +34,7 @@ func (d *disk) checkSameWrites(local *sqlite.Log) error {
 	if log := (Inspection{Durable: d.begun, entries: entries}); err != nil || !log.Contradicts(at, id[:]) {
 		return err
 	}
-	return runbook.WrongCopy.Errorf("%w: the database and the Raft log %s have different writes at position %d, so one of them comes from another cluster or server",
+	return hints.WrongCopy.Errorf("%w: the database and the Raft log %s have different writes at position %d, so one of them comes from another cluster or server",
 		eventlog.ErrCorrupt, d.dir, at)
 }
 
@@ -46,7 +46,7 @@ func (d *disk) watchWAL(ctx context.Context) error {
 		// Other errors, such as too many open files, say nothing about the WAL.
 		if newest, err := d.newestFile(); err == nil || errors.Is(err, fs.ErrNotExist) {
 			if newest == "" || newest < seen {
-				return runbook.Damaged.Errorf("somebody has removed the Raft log in %s, so this node cannot store writes", d.walDir())
+				return hints.Damaged.Errorf("somebody has removed the Raft log in %s, so this node cannot store writes", d.walDir())
 			}
 			seen = newest
 		}

@@ -15,10 +15,10 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/latency"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/eventlog"
@@ -444,7 +444,7 @@ func (n *node) save(ctx context.Context, m *raftpb.Message) error {
 type errBroken string
 
 func (e errBroken) Error() string {
-	return "Raft cannot continue: this node seems to have lost data that it had acknowledged to other nodes. If so, " + runbook.Rejoin + ": " + string(e)
+	return "Raft cannot continue: this node seems to have lost data that it had acknowledged to other nodes. If so, " + hints.Rejoin + ": " + string(e)
 }
 
 // quiet logs raft's information at the level debug: the node itself logs what an

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -77,7 +77,7 @@ func (l *Log) OtherHistory(origin string) bool {
 	return own != "" && other != "" && own != other
 }
 
-var errOtherOrigin = runbook.OtherOrigin.Errorf("these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories")
+var errOtherOrigin = hints.OtherOrigin.Errorf("these two nodes have the same cluster ID but different histories, probably because a majority of the nodes started with empty data directories")
 
 // origin is what a node knows of its cluster's origin.
 type origin struct {

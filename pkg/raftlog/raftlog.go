@@ -15,9 +15,9 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/eventlog"
@@ -192,7 +192,7 @@ func checkNew(ctx context.Context, local *sqlite.Log, opt Options) error {
 		return err
 	}
 	if head, err := local.Head(ctx); err != nil || head > 0 {
-		return errors.Join(err, runbook.NotEmpty.Errorf("%w: %s", ErrNotEmpty, opt.Dir))
+		return errors.Join(err, hints.NotEmpty.Errorf("%w: %s", ErrNotEmpty, opt.Dir))
 	}
 	return nil
 }

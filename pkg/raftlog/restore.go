@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
@@ -32,7 +32,7 @@ func CheckWALDir(dir, walDir string) error {
 	wanted := filepath.Join(walDir, layout.WAL)
 	entries, err := os.ReadDir(wanted)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w", runbook.WALFlag, err)
+		return fmt.Errorf("%s: %w", hints.WALFlag, err)
 	}
 	if len(entries) == 0 {
 		return nil
@@ -42,7 +42,7 @@ func CheckWALDir(dir, walDir string) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%s: %s is not empty, and is not the Raft log of this data directory: name another directory, or move it away if no node uses it", runbook.WALFlag, wanted)
+	return fmt.Errorf("%s: %s is not empty, and is not the Raft log of this data directory: name another directory, or move it away if no node uses it", hints.WALFlag, wanted)
 }
 
 // Begin makes data directory dir, which has a database that ends at position

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/space"
@@ -95,7 +95,7 @@ func findWAL(opt Options, id Identity) error {
 	at, _ := walOf(dir)
 	if info, err := os.Lstat(at); err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		if target, err := filepath.EvalSymlinks(at); err == nil {
-			opt.Logger.Warnf("%s is only a link: the Raft log is in %s, so keep that disk%s", at, target, runbook.LinkedWAL(at, target))
+			opt.Logger.Warnf("%s is only a link: the Raft log is in %s, so keep that disk%s", at, target, hints.LinkedWAL(at, target))
 		}
 	}
 	return nil
@@ -124,7 +124,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 	}
 	switch {
 	case wal.Exist(at) && (known || !elsewhere):
-		return runbook.MoveWAL(at, wanted).Errorf("%s: this node's Raft log is in %s", runbook.WALFlag, at)
+		return hints.MoveWAL(at, wanted).Errorf("%s: this node's Raft log is in %s", hints.WALFlag, at)
 	case known && !wal.Exist(wanted):
 		return lostWAL(wanted)
 	case known:
@@ -133,7 +133,7 @@ func placeWAL(dir, walDir string, id Identity) error {
 		err = makeWALDir(dir, wanted)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", runbook.WALFlag, err)
+		return fmt.Errorf("%s: %w", hints.WALFlag, err)
 	}
 	// After a crash between these two it is found again as one that was moved.
 	link := filepath.Join(dir, layout.WAL)
@@ -157,7 +157,7 @@ func checkNotCopy(dir, at string) error {
 	if err := unused(at); err != nil {
 		return err
 	}
-	hint := runbook.SharedWAL(filepath.Join(dir, layout.WAL), at)
+	hint := hints.SharedWAL(filepath.Join(dir, layout.WAL), at)
 	return hint.Errorf("%s is a copy of %s, and links to the same Raft log, %s", filepath.Dir(dir), inLog.Data, at)
 }
 
@@ -179,7 +179,7 @@ func lostWAL(at string) error {
 	if _, err := os.ReadDir(at); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("this node's Raft log: %w", err)
 	}
-	return runbook.LostWAL.Errorf("this node's Raft log is not in %s", at)
+	return hints.LostWAL.Errorf("this node's Raft log is not in %s", at)
 }
 
 // makeWALDir makes the directory at for the WAL of a new node. It must not have the WAL
@@ -190,7 +190,7 @@ func makeWALDir(dir, at string) error {
 		return fmt.Errorf("%s has the Raft log of a node, but the data directory %s has no node: name that node's data directory, or, for a new node, another directory for the log", at, data)
 	}
 	if _, err := os.Stat(filepath.Join(data, layout.Database)); errors.Is(err, fs.ErrNotExist) && wal.Exist(parent) {
-		return runbook.EtcdWAL.Errorf("%s has the write-ahead log of an etcd whose data is not in %s", parent, data)
+		return hints.EtcdWAL.Errorf("%s has the write-ahead log of an etcd whose data is not in %s", parent, data)
 	}
 	if err := os.Remove(at); err != nil && !errors.Is(err, fs.ErrNotExist) { // it must be empty: etcd's WAL takes its place
 		return err
@@ -244,7 +244,7 @@ func paired(dir, at string) (pairing, error) {
 	}
 	inData, err := readPairing(dir)
 	if err == nil && inLog.Number != inData.Number && inLog.Before != inData.Number {
-		err = runbook.WrongCopy.Errorf("the Raft log %s and the data directory %s do not belong together: one of them is an older copy",
+		err = hints.WrongCopy.Errorf("the Raft log %s and the data directory %s do not belong together: one of them is an older copy",
 			at, filepath.Dir(dir))
 	}
 	return inData, err

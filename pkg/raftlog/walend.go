@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -112,7 +112,7 @@ func openAndReport(opt Options, id Identity, members Members) (*disk, error) {
 	case err != nil:
 		return nil, err
 	case r.truncated:
-		opt.Logger.Warnf("%v. They are lost unless other nodes have them%s", r, runbook.TruncatedWAL)
+		opt.Logger.Warnf("%v. They are lost unless other nodes have them%s", r, hints.TruncatedWAL)
 		if err := os.Truncate(r.file, wal.SegmentSizeBytes); err != nil { // else it would look truncated again
 			return nil, errors.Join(err, d.close())
 		}

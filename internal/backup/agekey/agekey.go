@@ -16,7 +16,7 @@ import (
 	"filippo.io/age/armor"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
-	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 // Magic begins every file that age has encrypted, and ArmorMagic one from age --armor.
@@ -58,7 +58,7 @@ func Load(encryptTo, identityFile string) (k Keys, err error) {
 	}
 	var names []string
 	for item := range strings.FieldsFuncSeq(encryptTo, func(r rune) bool { return r == ',' }) {
-		found, err := parseRecipients(secretfile.Trim(item))
+		found, err := parseRecipients(smallfile.TrimSecret(item))
 		if err != nil {
 			return k, fmt.Errorf("--backup-encrypt-to: %w", err)
 		}
@@ -87,14 +87,14 @@ func (k Keys) WithIdentities(setting, identityFile string) (Keys, error) {
 	if IsPrivate(identityFile) {
 		return k, errors.New(setting + " takes the path of a file, not the key itself")
 	}
-	text, err := secretfile.Read(identityFile)
+	text, err := smallfile.ReadSecret(identityFile)
 	if err != nil {
 		return k, fmt.Errorf("%s: %w", setting, err)
 	}
 	if fips140.Enforced() { // no key can be used, and age would never finish parsing a post-quantum one
 		return k, nil
 	}
-	if k.identities, err = age.ParseIdentities(strings.NewReader(secretfile.Trim(text))); err != nil {
+	if k.identities, err = age.ParseIdentities(strings.NewReader(smallfile.TrimSecret(text))); err != nil {
 		return k, fmt.Errorf("%s: %s is not a file of private keys as age-keygen writes it", setting, identityFile)
 	}
 	return k, nil
@@ -110,7 +110,7 @@ func isSSH(text string) bool {
 // Files returns the items of encryptTo that name files.
 func Files(encryptTo string) (paths []string) {
 	for item := range strings.SplitSeq(encryptTo, ",") {
-		if item = secretfile.Trim(item); item != "" && isFile(item) {
+		if item = smallfile.TrimSecret(item); item != "" && isFile(item) {
 			paths = append(paths, item)
 		}
 	}
@@ -126,11 +126,11 @@ func parseRecipients(item string) ([]age.Recipient, error) {
 	text := item
 	if isFile(item) {
 		var err error
-		if text, err = secretfile.Read(item); err != nil {
+		if text, err = smallfile.ReadSecret(item); err != nil {
 			return nil, fmt.Errorf("use a public key (age1…) or a file of public keys: %w", err)
 		}
 	}
-	text = secretfile.Trim(text)
+	text = smallfile.TrimSecret(text)
 	if IsPrivate(text) {
 		return nil, errors.New("this is a private key: use its public key (age1…), which age-keygen -y prints")
 	}

@@ -28,7 +28,7 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Job is one restore.
@@ -141,7 +141,7 @@ func (j *Job) CheckUnused(ctx context.Context, log *logrus.Entry) error {
 	}
 	old, err := j.sharedState(ctx, log)
 	if old.InUse || errors.Is(err, datalog.ErrInUse) {
-		return fmt.Errorf("%w, or crashed less than %v ago", datalog.ErrInUse, sharedlog.ReaderTerm)
+		return fmt.Errorf("%w, or crashed less than %v ago", datalog.ErrInUse, logstate.ReaderTerm)
 	}
 	return err
 }

@@ -18,7 +18,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
@@ -26,7 +26,7 @@ import (
 var ErrStuck = errors.New("raft: this node's disk is full, and the node lacks recent writes: free space on its disk, and use another node until then")
 
 // ErrLeftBehind, from CheckOrigin, tells the caller that it was removed.
-var ErrLeftBehind = runbook.LeftBehind.Errorf("raft: this node was removed from the cluster")
+var ErrLeftBehind = hints.LeftBehind.Errorf("raft: this node was removed from the cluster")
 
 // Node is the local node as the transport sees it. All methods may be called concurrently.
 type Node interface {

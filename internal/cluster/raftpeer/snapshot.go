@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/space"
 )
@@ -114,7 +114,7 @@ func (p *peer) pauseAfterDamage(logger *logrus.Entry) {
 	}
 	p.damaged.Store(&damagePause{time.Now(), pause})
 	logger.Errorf("the snapshot for the node is damaged, so this node's database probably is%s. "+
-		"Another voter takes over if possible; this node sends no snapshot there for %v", runbook.DamagedSnapshot, pause)
+		"Another voter takes over if possible; this node sends no snapshot there for %v", hints.DamagedSnapshot, pause)
 }
 
 // leaveDamaged hands the leadership over after a damaged snapshot.

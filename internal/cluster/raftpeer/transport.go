@@ -24,9 +24,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/lookup"
 )
@@ -418,7 +418,7 @@ func (ps *Peers) check(ctx context.Context) (from uint64, err error) {
 	switch {
 	case cluster != ps.opt.Cluster:
 		// The caller logs this, and either side may be the one with the data.
-		return 0, runbook.OtherCluster.Errorf("the node at that address answers: this node belongs to cluster %x, not to %x. "+
+		return 0, hints.OtherCluster.Errorf("the node at that address answers: this node belongs to cluster %x, not to %x. "+
 			"One side may have started empty, or from a different restore", ps.opt.Cluster, cluster)
 	case to != ps.opt.ID:
 		return 0, fmt.Errorf("this is node %x, not %x", ps.opt.ID, to)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/net/lookup"
 )
@@ -38,7 +38,7 @@ var pasted = regexp.MustCompile(`^['"]?((?i:https?)://[^\s'"/][^\s'"]*)['"]?(\s+
 // New returns a Pinger. An invalid URL only fails its calls, because monitoring must not keep a server from starting.
 func New(from system.Host, address string) *Pinger {
 	valid := ""
-	if m := pasted.FindStringSubmatch(secretfile.Trim(address)); m != nil {
+	if m := pasted.FindStringSubmatch(smallfile.TrimSecret(address)); m != nil {
 		valid = m[1]
 	}
 	dialer := &lookup.Dialer{From: from, Timeout: timeout, KeepAlive: -1} // probes would cost more traffic than the calls

@@ -22,10 +22,9 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/snapshot/snapshottest"
-	"github.com/keelson-io/keelson/internal/testaid/memsource"
 )
 
-type memory = memsource.Source
+type memory = snapshottest.Source
 
 func put(main, sub int64, key, value string) eventlog.Record {
 	return eventlog.Record{

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/cluster/runbook"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
@@ -63,10 +63,10 @@ func Check(dir string, hasRaft bool) error {
 	case hasRaft || lacksDatabase(dir):
 		return nil
 	case marker == Solo:
-		return runbook.LostOnlyRaft.Errorf("%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing",
+		return hints.LostOnlyRaft.Errorf("%w: the database in %s belongs to a cluster of one that did not stop normally, so its newest writes may be only in the Raft log, but %s is missing",
 			eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
 	}
-	return runbook.LostRaft.Errorf("%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes",
+	return hints.LostRaft.Errorf("%w: the database in %s belongs to a cluster, but %s is missing, and on its own it would diverge from the other nodes",
 		eventlog.ErrCorrupt, dir, filepath.Join(dir, Raft, Identity))
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/net/lookup"
 )
@@ -210,7 +209,7 @@ func (s settings) parse(h *host) (*pgx.ConnConfig, error) {
 	if err != nil {
 		home, _ := os.UserHomeDir() // without one, there is no default key
 		if err = reason(err); strings.Contains(err.Error(), "key") {
-			err = secretfile.ExplainKey(cmp.Or(s["sslkey"], filepath.Join(home, ".postgresql", "postgresql.key")), err)
+			err = smallfile.ExplainKey(cmp.Or(s["sslkey"], filepath.Join(home, ".postgresql", "postgresql.key")), err)
 		}
 		return nil, err
 	}

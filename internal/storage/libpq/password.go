@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgpassfile"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
@@ -38,7 +37,7 @@ func (s settings) password(h host, database, user string) (string, error) {
 
 // readPassword reads a file with only a password, as mounted secrets have it.
 func readPassword(file string) (string, error) {
-	password, err := secretfile.Read(file)
+	password, err := smallfile.ReadSecret(file)
 	if err != nil {
 		return "", fmt.Errorf("password_file: %w", err)
 	}

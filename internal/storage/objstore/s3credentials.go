@@ -16,7 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/storage/s3config"
 )
@@ -35,9 +35,9 @@ type trimmedEnv struct{ credentials.EnvAWS }
 // RetrieveWithCredContext implements credentials.Provider.
 func (e *trimmedEnv) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	value, err := e.EnvAWS.RetrieveWithCredContext(cc)
-	value.AccessKeyID = secretfile.Trim(value.AccessKeyID)
-	value.SecretAccessKey = secretfile.Trim(value.SecretAccessKey)
-	value.SessionToken = secretfile.Trim(value.SessionToken)
+	value.AccessKeyID = smallfile.TrimSecret(value.AccessKeyID)
+	value.SecretAccessKey = smallfile.TrimSecret(value.SecretAccessKey)
+	value.SessionToken = smallfile.TrimSecret(value.SessionToken)
 	return value, err
 }
 

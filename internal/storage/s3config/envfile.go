@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 var (
@@ -19,7 +19,7 @@ func ReadEnvFile(path string) (map[string]string, error) {
 	if path == "" {
 		return map[string]string{}, nil
 	}
-	text, err := secretfile.Read(path)
+	text, err := smallfile.ReadSecret(path)
 	return ParseEnv(text), err
 }
 

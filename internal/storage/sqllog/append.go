@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -32,7 +32,7 @@ func (r Retry) Error() string { return string(r) }
 
 // Append is an encoded batch.
 type Append struct {
-	Base, Place sharedlog.Place // the head before and after
+	Base, Place logstate.Place // the head before and after
 	Guard       int64
 	Records     []eventlog.Record
 	Rows        []eventlog.Row // of Records; the first has the batch id
@@ -47,8 +47,8 @@ type Append struct {
 	Flush     *Flush           // set by Conn.Append if the batch is provisional
 }
 
-func encode(batch *eventlog.Batch, base sharedlog.Place) *Append {
-	a := &Append{Base: base, Place: sharedlog.PlaceOf(batch), Records: batch.Records, Rows: make([]eventlog.Row, len(batch.Records))}
+func encode(batch *eventlog.Batch, base logstate.Place) *Append {
+	a := &Append{Base: base, Place: logstate.PlaceOf(batch), Records: batch.Records, Rows: make([]eventlog.Row, len(batch.Records))}
 	headers := make([]byte, 0, 64*len(a.Rows))
 	id := &batch.ID
 	for i := range a.Rows {
@@ -161,7 +161,7 @@ func (l *Log) prepare(ctx context.Context, batch *eventlog.Batch) (*Append, erro
 	return l.prepareAt(batch, base)
 }
 
-func (l *Log) prepareAt(batch *eventlog.Batch, base sharedlog.Place) (*Append, error) {
+func (l *Log) prepareAt(batch *eventlog.Batch, base logstate.Place) (*Append, error) {
 	l.mu.Lock()
 	guard := l.guard
 	l.mu.Unlock()
@@ -204,7 +204,7 @@ func (l *Log) send(ctx context.Context, a *Append) (total int64, err error) {
 			return err
 		case class.NotDone:
 			// If the timeout interrupted the next attempt, its outcome would be unknown.
-			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < sharedlog.LastPause+4*time.Since(sent) {
+			if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < LastPause+4*time.Since(sent) {
 				return l.Unavailable(err)
 			}
 			return err
@@ -267,7 +267,7 @@ func (l *Log) appended(a *Append, total int64) {
 	}
 	if !a.Pipelined {
 		for i := range a.Missed {
-			l.delivered(sharedlog.PlaceOf(&a.Missed[i])) // for its revision
+			l.delivered(logstate.PlaceOf(&a.Missed[i])) // for its revision
 		}
 		l.delivered(a.Place)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 var (
@@ -27,7 +26,7 @@ func (loginErrors) Class(err error) Class {
 // TestRefusedScan: a backup is often the only call that needs a new connection.
 func TestRefusedScan(t *testing.T) {
 	for cause, want := range map[error]bool{errBusy: true, errLogin: true, errThrottled: true, errNoConnection: false} {
-		l := &Log{Life: sharedlog.NewLife(nil), Config: Config{Errors: loginErrors{}, Monitor: new(SettingsMonitor), Hosts: new(hostselect.Selector)}}
+		l := &Log{Life: NewLife(nil), Config: Config{Errors: loginErrors{}, Monitor: new(SettingsMonitor), Hosts: new(hostselect.Selector)}}
 		l.seen.Epoch = 1
 		err := l.scanError(t.Context(), cause)
 		if got := strings.Join(l.Roster().Warnings(), "\n"); strings.Contains(got, cause.Error()) != want {

@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Compact implements eventlog.Log.
@@ -53,11 +53,11 @@ func (l *Log) delete(ctx context.Context, seqs []int64) error {
 func (l *Log) Behind(ctx context.Context, patient bool) (seq int64, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) error {
 		if !patient {
-			if err := c.Exec(ctx, l.SQL.DeleteFuture, l.Instance, sharedlog.ReaderTerm.Seconds()); err != nil {
+			if err := c.Exec(ctx, l.SQL.DeleteFuture, l.Instance, logstate.ReaderTerm.Seconds()); err != nil {
 				return err
 			}
 		}
-		return c.QueryRow(ctx, l.SQL.Behind, l.Instance, sharedlog.ReaderTerm.Seconds()).Scan(&seq)
+		return c.QueryRow(ctx, l.SQL.Behind, l.Instance, logstate.ReaderTerm.Seconds()).Scan(&seq)
 	})
 	return seq, err
 }
@@ -106,7 +106,7 @@ func maxLag() time.Duration { return 6 * heartbeat.Limit() }
 var errFarBehind = errors.New("this instance cannot keep up with the log, so compaction does not wait for it: check its link")
 
 // idleReportInterval applies while an instance is alone and has nothing new to report.
-const idleReportInterval = sharedlog.ReaderTerm / 3
+const idleReportInterval = logstate.ReaderTerm / 3
 
 // reportLoop reports regularly until Close. It also ends dead sessions that block only the
 // database's own cleanup, which no call notices.

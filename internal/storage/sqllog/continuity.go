@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Only the id of the batch that an instance read last proves that the next batches follow it,
@@ -17,7 +16,7 @@ import (
 // Otherwise it would merge two histories, and its next compaction would delete live records.
 
 // absence is a gap between two reports in which the database may have been replaced. It is
-// less than sharedlog.ReaderTerm, because a standby may have missed the last report.
+// less than logstate.ReaderTerm, because a standby may have missed the last report.
 const absence = 2 * idleReportInterval
 
 // presence knows whether an instance has been absent since its history was last confirmed.
@@ -47,7 +46,7 @@ func (p *presence) wasAbsent() bool {
 }
 
 // continues reports whether p itself suffices to tell if it continues the batches before t.
-func (l *Log) continues(t *sharedlog.Tail, p *sharedlog.Page) bool {
+func (l *Log) continues(t *Tail, p *Page) bool {
 	switch {
 	case t.Next > 0 || t.After == 0 || t.After != t.Past.Given.Position || t.After >= p.Head || p.Epoch != t.Past.Epoch:
 		return true
@@ -59,7 +58,7 @@ func (l *Log) continues(t *sharedlog.Tail, p *sharedlog.Page) bool {
 }
 
 // checkContinuity returns an error if p may not continue the batches that were read before t.
-func (l *Log) checkContinuity(ctx context.Context, t *sharedlog.Tail, p *sharedlog.Page) error {
+func (l *Log) checkContinuity(ctx context.Context, t *Tail, p *Page) error {
 	if l.continues(t, p) {
 		return nil
 	}
@@ -67,7 +66,7 @@ func (l *Log) checkContinuity(ctx context.Context, t *sharedlog.Tail, p *sharedl
 	case err != nil:
 		return err
 	case name != l.loadedName:
-		return &sharedlog.LostError{Cause: errors.New("it has the data of another store")}
+		return &LostError{Cause: errors.New("it has the data of another store")}
 	case l.presence.wasAbsent():
 		return fmt.Errorf("%w: position %d was deleted while this instance was cut off", eventlog.ErrCompacted, t.After)
 	}

@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // TestOtherDataWithoutLastBatch: a dump of another store may be compacted exactly up to the
@@ -87,8 +87,8 @@ func TestRestoreWithHigherEpoch(t *testing.T) {
 
 // TestRestartOnOtherHistory: a longer log does not prove that clients have been told of a loss.
 func TestRestartOnOtherHistory(t *testing.T) {
-	seen := sharedlog.Place{Position: 5, Seq: 5, Revision: 5}
-	past := sharedlog.Past{Seen: seen, Given: seen, Revision: 5, Epoch: 2}
+	seen := logstate.Place{Position: 5, Seq: 5, Revision: 5}
+	past := logstate.Past{Seen: seen, Given: seen, Revision: 5, Epoch: 2}
 	compacted := func(...eventlog.Position) (map[eventlog.Position][]byte, error) {
 		return map[eventlog.Position][]byte{}, nil
 	}
@@ -96,7 +96,7 @@ func TestRestartOnOtherHistory(t *testing.T) {
 		epoch, revision int64
 		jumps           bool
 	}{{1, 9, true}, {2, 4, true}, {2, 5, false}, {2, 9, false}, {3, 9, false}, {3, 5, true}} {
-		batch, err := past.Restart(sharedlog.Place{Position: 9, Seq: 9, Revision: tt.revision}, tt.epoch, false, compacted)
+		batch, err := past.Restart(logstate.Place{Position: 9, Seq: 9, Revision: tt.revision}, tt.epoch, false, compacted)
 		if err != nil || (batch != nil) != tt.jumps {
 			t.Errorf("%+v: got %v, %v", tt, batch, err)
 		}

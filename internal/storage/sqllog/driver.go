@@ -9,8 +9,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Config is what a driver supplies.
@@ -39,7 +39,7 @@ type Config struct {
 
 // SQL has the statements whose parameters and columns are the same in every database.
 type SQL struct {
-	Counters      string // -> the fields of sharedlog.Counters
+	Counters      string // -> the fields of logstate.Counters
 	Lineage       string // position -> epoch, batch id at that position
 	Load          string // after seq, limit -> seq, header, key
 	Scan          string // from seq, through seq, rows, bytes -> seq, header, key, value
@@ -152,7 +152,7 @@ type Commits interface {
 	// AwaitAnnouncement waits briefly for another instance to call a position durable, and reports whether one has.
 	AwaitAnnouncement(ctx context.Context, position eventlog.Position) bool
 	// ProveDurable returns once a crash or failover cannot lose a batch that was read, or a pipeline.ErrDropped if one has.
-	ProveDurable(ctx context.Context, batch sharedlog.Place) error
+	ProveDurable(ctx context.Context, batch logstate.Place) error
 }
 
 // Querier runs statements. It is for one goroutine at a time.
@@ -189,9 +189,9 @@ type Reader interface {
 	// Head fails on a read-only server, which may have old data.
 	Head(ctx context.Context) (Head, error)
 	// Tail reads the next page for t. Provisional means that it may not be durable yet. Like Head, it fails on a read-only server.
-	Tail(ctx context.Context, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
+	Tail(ctx context.Context, t PageQuery) (p *Page, provisional bool, err error)
 	// Fetch adds rows to f, and fills in lineage from the same state if there are any.
-	Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *Lineage) error
+	Fetch(ctx context.Context, f *Fetch, lineage *Lineage) error
 }
 
 // Writer changes the database.
@@ -206,7 +206,7 @@ type Writer interface {
 	Stage(ctx context.Context, h *pace.Hold, values [][]byte) error
 	// BeginTurn begins a transaction unless Stage has, queues for the lock on the head, and then is Tail,
 	// in one round trip if possible. An Append with h commits the transaction.
-	BeginTurn(ctx context.Context, h *pace.Hold, t PageQuery) (p *sharedlog.Page, provisional bool, err error)
+	BeginTurn(ctx context.Context, h *pace.Hold, t PageQuery) (p *Page, provisional bool, err error)
 	// AbortTurn ends every turn that has not led to a commit. It rolls back, or else discards the connection.
 	AbortTurn(ctx context.Context, h *pace.Hold)
 	// Exclusively is Transaction for an fn that locks the head. Its client may be silent for only MaxSilence.

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Head is the head row.
 type Head struct {
-	sharedlog.Place
+	logstate.Place
 	Epoch, Guard    int64
 	Appended, Freed int64 // bytes
 
@@ -45,7 +45,7 @@ func (l *Log) Head(ctx context.Context) (eventlog.Position, error) {
 // Poll calls notify with the head until ctx ends or the log fails. interval returns the
 // pause after a query.
 func (l *Log) Poll(ctx context.Context, notify func(eventlog.Position), interval func(head eventlog.Position) time.Duration) error {
-	p := sharedlog.Poll{Status: l.Status, Logger: l.Logger, Head: l.pollHead, Wait: interval, Final: func(err error) bool { return l.Errors.Class(err).Final }}
+	p := Poll{Status: l.Status, Logger: l.Logger, Head: l.pollHead, Wait: interval, Final: func(err error) bool { return l.Errors.Class(err).Final }}
 	if err := p.Run(ctx, notify); err != nil && ctx.Err() == nil {
 		return err
 	}
@@ -113,14 +113,14 @@ func (l *Log) observeHead(h Head) {
 }
 
 // delivered records that a caller has received the records up to p.
-func (l *Log) delivered(p sharedlog.Place) {
+func (l *Log) delivered(p logstate.Place) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen.Learn(p, true)
 }
 
 // Seen returns what the log has seen of the database so far.
-func (l *Log) Seen() sharedlog.Past {
+func (l *Log) Seen() logstate.Past {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.seen

@@ -14,7 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 )
 
-// HistorySQL has the statements that change the history. sharedlog.History reads it.
+// HistorySQL has the statements that change the history. HistoryReader reads it.
 type HistorySQL struct {
 	Exists string // -> 1 if there is the table, else 0
 	Create string

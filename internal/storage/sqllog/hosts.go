@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // HostReader implements hostselect.Reader.
@@ -20,7 +20,7 @@ type HostReader struct {
 }
 
 // Head implements hostselect.Reader.
-func (h HostReader) Head(ctx context.Context) (sharedlog.Counters, error) {
+func (h HostReader) Head(ctx context.Context) (logstate.Counters, error) {
 	head, err := scanCounters(h.QueryRow(ctx, h.CountersSQL))
 	if errors.Is(err, sql.ErrNoRows) || err != nil && h.Class(err).NoTables {
 		return head, nil
@@ -41,11 +41,11 @@ func (h HostReader) Instances(ctx context.Context, term time.Duration) (n int, e
 }
 
 // Known implements hostselect.Log.
-func (l *Log) Known() (seen sharedlog.Past, guard int64) {
+func (l *Log) Known() (seen logstate.Past, guard int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.seen.Epoch == 0 {
-		return *cmp.Or(l.previous, &sharedlog.Past{}), 0
+		return *cmp.Or(l.previous, &logstate.Past{}), 0
 	}
 	return l.seen, l.guard
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // These limit how much an Importer buffers. On a slow network it sends less at a time, since
@@ -30,10 +30,10 @@ const (
 // new one instead.
 type Importer struct {
 	log  *Log
-	tx   ImportTx        // nil after Abort
-	base sharedlog.Place // the head before the import
-	size int64           // bytes appended before and by this import
-	last []byte          // id of the newest batch
+	tx   ImportTx       // nil after Abort
+	base logstate.Place // the head before the import
+	size int64          // bytes appended before and by this import
+	last []byte         // id of the newest batch
 
 	alive   *heartbeat.Heartbeat // of tx; nil until it has begun
 	flushAt int64                // bytes
@@ -71,9 +71,9 @@ func (l *Log) CheckEmpty(ctx context.Context, q Querier) error {
 		return err
 	}
 	var n int
-	err = q.QueryRow(ctx, l.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n)
+	err = q.QueryRow(ctx, l.SQL.Instances, logstate.ReaderTerm.Seconds()).Scan(&n)
 	if n > 0 {
-		return fmt.Errorf("%w: %d keelson servers use it, or crashed less than %v ago", l.ErrInUse, n, sharedlog.ReaderTerm)
+		return fmt.Errorf("%w: %d keelson servers use it, or crashed less than %v ago", l.ErrInUse, n, logstate.ReaderTerm)
 	}
 	return err
 }

@@ -17,11 +17,11 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/check"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Inspector reads one snapshot of a database that may be damaged. It needs no Pool and
-// writes nothing. It implements sharedlog.Inspector and sharedlog.Snapshot.
+// writes nothing. It implements rowSource and Snapshot.
 type Inspector struct {
 	log   *Log
 	q     Querier
@@ -104,7 +104,7 @@ func (in Subject) check(ctx context.Context, progress check.Progress) (*check.Re
 		err = in.checkTables(ctx, c)
 	}
 	if err == nil {
-		err = sharedlog.Check(ctx, c, in, RowOverhead)
+		err = checkRows(ctx, c, in, RowOverhead)
 	}
 	if len(c.Findings) > before {
 		if hidden := in.log.hiddenRows(ctx, in.q); hidden != nil {
@@ -114,7 +114,7 @@ func (in Subject) check(ctx context.Context, progress check.Progress) (*check.Re
 	return &c.Report, in.log.Errors.Wrap(err)
 }
 
-// checkReadable refuses data that a snapshot cannot save either. sharedlog.Check reports other errors.
+// checkReadable refuses data that a snapshot cannot save either. checkRows reports other errors.
 func (in *Inspector) checkReadable(ctx context.Context) error {
 	counters, err := in.Counters(ctx)
 	if err == nil && counters.Guard&Retired != 0 {
@@ -138,7 +138,7 @@ func NewSource(ctx context.Context, in *Inspector, logger *logrus.Entry) (snapsh
 	if !in.log.Hosts.HasChoice() && in.queryRow(ctx, in.log.SQL.Replica).Scan(&replica) == nil && replica {
 		LogWarnings(logger, []string{"reading from a read-only database host, which may lack the newest writes: for current data, use the primary"})
 	}
-	return sharedlog.NewSource(ctx, &sharedlog.ReadOnly{Reads: in}, logger)
+	return newLogSource(ctx, &SnapshotLog{Reads: in}, logger)
 }
 
 // checkLookup finds a batch as servers do. That needs a column and an index that the check of the rows does not.
@@ -227,7 +227,7 @@ func (in *Inspector) Newest(ctx context.Context) (seq int64, err error) {
 }
 
 // Counters returns the rows of head and kept, or sql.ErrNoRows if one is missing.
-func (in *Inspector) Counters(ctx context.Context) (c sharedlog.Counters, err error) {
+func (in *Inspector) Counters(ctx context.Context) (c logstate.Counters, err error) {
 	return scanCounters(in.queryRow(ctx, in.log.SQL.Counters))
 }
 
@@ -247,7 +247,7 @@ func (in *Inspector) Damage(err error) bool {
 	return err != nil && in.log.Errors.Class(err).Damage || errors.Is(err, eventlog.ErrCorrupt)
 }
 
-// Load implements sharedlog.Snapshot.
+// Load implements Snapshot.
 func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	var ld loader
 	kept := prefix{through: in.through, fn: fn}
@@ -260,15 +260,15 @@ func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) 
 	return kept.head(ld.Result()), nil
 }
 
-// Scan implements sharedlog.Snapshot.
+// Scan implements Snapshot.
 func (in *Inspector) Scan(through int64) eventlog.Scan {
 	return &scan{log: in.log, through: through, snapshot: in.q}
 }
 
-// InUse implements sharedlog.Snapshot.
+// InUse implements Snapshot.
 func (in *Inspector) InUse(ctx context.Context) bool {
 	var n int
-	return in.queryRow(ctx, in.log.SQL.Instances, sharedlog.ReaderTerm.Seconds()).Scan(&n) != nil || n > 0
+	return in.queryRow(ctx, in.log.SQL.Instances, logstate.ReaderTerm.Seconds()).Scan(&n) != nil || n > 0
 }
 
 // Close ends the snapshot.

@@ -12,11 +12,10 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/lease/deadlines"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // MaxClaim is the furthest that the time in the lessor row can be ahead. A later time comes from another clock.
-const MaxClaim = sharedlog.ClaimTerm + sharedlog.ClockSlack
+const MaxClaim = ClaimTerm + ClockSlack
 
 // deadlineRows is how many deadlines one statement writes.
 const deadlineRows = 1000
@@ -35,7 +34,7 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 			return false, nil
 		}
 		asked := time.Now()
-		if !first && !l.Others.Load() && asked.Sub(renewed) < sharedlog.ClaimInterval*3/2 {
+		if !first && !l.Others.Load() && asked.Sub(renewed) < ClaimInterval*3/2 {
 			return true, nil
 		}
 		held, err := l.Claim(periodic(ctx), first)
@@ -47,7 +46,7 @@ func (l *Log) Lead(ctx context.Context, run func(context.Context) error) error {
 		}
 		return held, err
 	}
-	lead := sharedlog.Lead{Logger: l.Logger, Status: l.Status, Claim: claim, Release: func(ctx context.Context) {
+	lead := Lead{Logger: l.Logger, Status: l.Status, Claim: claim, Release: func(ctx context.Context) {
 		l.bestEffort(ctx, l.SQL.Release, l.Instance) // else the claim soon expires
 	}}
 	return lead.Run(ctx, run)
@@ -96,7 +95,7 @@ func (l *Log) RenewLease(ctx context.Context, id int64, ttl time.Duration) (bool
 	if err := l.Ready(ctx); err != nil {
 		return false, err
 	}
-	call, err := l.renewals.Join(ctx, l.Life, func(r *sharedlog.Renewals) { r.Renew(id, ttl) }, func(r *sharedlog.Renewals) error {
+	call, err := l.renewals.Join(ctx, l.Life, func(r *Renewals) { r.Renew(id, ttl) }, func(r *Renewals) error {
 		ids, seconds := r.Sorted()
 		return l.try(context.Background(), func(ctx context.Context, c Conn) (err error) {
 			r.Renewed, err = c.Renew(ctx, ids, seconds)
@@ -128,7 +127,7 @@ func ReadTimesLeft(ctx context.Context, q Querier, left map[int64]time.Duration,
 	var id int64
 	var seconds float64
 	return q.Each(ctx, sql, args, []any{&id, &seconds}, func() error {
-		left[id] = sharedlog.Left(seconds)
+		left[id] = Left(seconds)
 		return nil
 	})
 }
@@ -159,7 +158,7 @@ func (l *Log) NoteLeases(ctx context.Context, left map[int64]time.Duration) erro
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(left)), deadlineRows) {
 		times := make([]time.Duration, len(ids))
 		for i, id := range ids {
-			times[i] = min(left[id], sharedlog.MaxLeft)
+			times[i] = min(left[id], MaxLeft)
 		}
 		if err := l.try(ctx, func(ctx context.Context, c Conn) error { return c.SetDeadlines(ctx, ids, times) }); err != nil {
 			return err
@@ -177,9 +176,9 @@ func (l *Log) LeaseLeft(ctx context.Context, id int64) (left time.Duration, note
 		return 0, false, err
 	}
 	if !byLessor { // it may have renewed the lease in its memory
-		return sharedlog.MaxLeft, true, nil
+		return MaxLeft, true, nil
 	}
-	return sharedlog.Left(*seconds), true, nil
+	return Left(*seconds), true, nil
 }
 
 // RenewalLeft implements lease.Notes.
@@ -189,7 +188,7 @@ func (l *Log) RenewalLeft(ctx context.Context, id int64) (time.Duration, error) 
 	if err := l.QueryRow(ctx, l.SQL.TimeLeft, id, noLease).Scan(&seconds, new(bool)); err != nil || seconds == nil {
 		return 0, err
 	}
-	return sharedlog.Left(*seconds), nil
+	return Left(*seconds), nil
 }
 
 // Alone implements lease.Notes.

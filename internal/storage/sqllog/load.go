@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -57,7 +57,7 @@ func (l *Log) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	if err := l.proveDurable(ctx, ld.Head); err != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.seen = sharedlog.Past{}
+		l.seen = logstate.Past{}
 		return eventlog.Head{}, err
 	}
 	l.mu.Lock()
@@ -109,14 +109,14 @@ func (l *Log) warnOfKine(ctx context.Context) {
 }
 
 // scanCounters reads the head and what compaction has deleted.
-func scanCounters(row Row) (c sharedlog.Counters, err error) {
+func scanCounters(row Row) (c logstate.Counters, err error) {
 	err = row.Scan(&c.Position, &c.Seq, &c.Revision, &c.Batch, &c.Epoch, &c.Guard, &c.Appended, &c.Floor, &c.Deleted, &c.Freed)
 	return c, explainNoHead(err)
 }
 
 // loader is the state of one Load.
 type loader struct {
-	sharedlog.Loader
+	Loader
 	head Head
 }
 
@@ -125,7 +125,7 @@ func (l *Log) load(ctx context.Context, q Querier, ld *loader, fn func(*eventlog
 	if err != nil {
 		return err
 	}
-	ld.Head = sharedlog.Place{Position: eventlog.Position(c.Position), Seq: c.Seq, Revision: c.Revision}
+	ld.Head = logstate.Place{Position: eventlog.Position(c.Position), Seq: c.Seq, Revision: c.Revision}
 	copy(ld.Head.ID[:], c.Batch)
 	ld.head = Head{Place: ld.Head, Epoch: c.Epoch, Guard: c.Guard, Appended: c.Appended, Freed: c.Freed}
 	ld.Floor, ld.Deleted = c.Floor, c.Deleted

@@ -14,9 +14,9 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/lease/deadlines"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/patience"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -62,8 +62,8 @@ type Operations interface {
 
 // Log is one instance's view of a shared log.
 type Log struct {
-	*sharedlog.Life
-	*sharedlog.Status
+	*Life
+	*Status
 	Config
 
 	Instance string       // identifies this Log among the instances
@@ -73,18 +73,18 @@ type Log struct {
 	// Semaphores: connections in long reads, open Scans, and Scans that are starting.
 	readers, scans, scanStarts chan struct{}
 
-	values    *sharedlog.Values
-	heads     sharedlog.Calls[Head]
-	confirms  sharedlog.Calls[bool]
-	renewals  sharedlog.Calls[sharedlog.Renewals]
-	size      sharedlog.Size
+	values    *Values
+	heads     Calls[Head]
+	confirms  Calls[bool]
+	renewals  Calls[Renewals]
+	size      Size
 	sizeErr   atomic.Pointer[error]         // result of the last measurement, until reportLoop takes it
 	sweepErr  atomic.Pointer[error]         // the same for endDeadSessions, whose callers may have no job monitor
 	verified  atomic.Int64                  // Monitor.connections when checkEmptied last passed
 	unsent    atomic.Pointer[unsent]        // for the next turn
 	periodic  chan struct{}                 // see lockPeriodic
 	reportNow chan struct{}                 // buffered
-	previous  *sharedlog.Past               // what the previous Log has seen, or nil; see Resume
+	previous  *logstate.Past                // what the previous Log has seen, or nil; see Resume
 	onAppend  func(send func() error) error // for tests
 
 	term       atomic.Pointer[deadlines.Term] // nil before the first
@@ -104,7 +104,7 @@ type Log struct {
 	tablesID    int64  // the result of SQL.TablesID; set by Load and Resume
 
 	mu      sync.Mutex
-	seen    sharedlog.Past    // mu
+	seen    logstate.Past     // mu
 	swept   time.Time         // mu; when endDeadSessions last ran
 	polled  eventlog.Position // mu; the head at the last query
 	target  target            // mu
@@ -116,7 +116,7 @@ type Log struct {
 // New returns a Log. It does not use the database yet.
 func New(cfg Config) *Log {
 	l := &Log{
-		Life: sharedlog.NewLife(cfg.Logger), Status: sharedlog.NewStatus(), Config: cfg,
+		Life: NewLife(cfg.Logger), Status: NewStatus(), Config: cfg,
 		Instance:   rand.Text(),
 		pace:       pace.NewTracker(),
 		steps:      newSteps(),
@@ -129,7 +129,7 @@ func New(cfg Config) *Log {
 	if l.Timeout == 0 {
 		l.Timeout, l.grace = DefaultTimeout, patience.NewGrace(l.Answers)
 	}
-	l.values = &sharedlog.Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
+	l.values = &Values{Life: l.Life, Readers: l.readers, Fetch: l.fetch}
 	l.Hosts.Log, l.Hosts.Logger = l, l.Logger
 	return l
 }
@@ -165,7 +165,7 @@ func (l *Log) Retry(ctx context.Context, timeout time.Duration, fn func(context.
 
 func (l *Log) retry(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	defer l.watchLocks()()
-	err := sharedlog.Try(ctx, timeout, l.Check, fn, func(err error) bool {
+	err := Try(ctx, timeout, l.Check, fn, func(err error) bool {
 		class := l.Errors.Class(err)
 		// Credentials that worked before are probably being rotated. The next attempt reads
 		// the file again, which may change shortly after the server does.
@@ -182,7 +182,7 @@ func (l *Log) retry(ctx context.Context, timeout time.Duration, fn func(context.
 		}
 		return retry
 	})
-	if late := new(sharedlog.LateError); errors.As(err, &late) {
+	if late := new(LateError); errors.As(err, &late) {
 		return l.Unavailable(late.Cause)
 	}
 	return l.Errors.Wrap(err)

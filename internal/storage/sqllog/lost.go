@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Lineage identifies the history of a database: its epoch, and the batch at a position.
@@ -52,7 +52,7 @@ func (l *Log) failIfLost(cause error) error {
 // relistIfLost is newEpoch for Load. newEpoch takes a higher epoch and revision for the jump of
 // another instance, but restored data can have both. Clients relist only if the revisions that
 // they have seen are compacted. The search for that may read the whole log, so it takes no lock.
-func (l *Log) relistIfLost(ctx context.Context, seen sharedlog.Past, proven bool) error {
+func (l *Log) relistIfLost(ctx context.Context, seen logstate.Past, proven bool) error {
 	var now Head
 	err := l.try(ctx, func(ctx context.Context, c Conn) (err error) {
 		now, err = c.Head(ctx)
@@ -90,7 +90,7 @@ func (l *Log) compacted(ctx context.Context) (int64, error) {
 
 // newEpoch raises the revision above everything in seen if the database has lost part of
 // it, unless another instance already has. proven means that the loss is certain.
-func (l *Log) newEpoch(ctx context.Context, c Conn, seen *sharedlog.Past, proven bool) error {
+func (l *Log) newEpoch(ctx context.Context, c Conn, seen *logstate.Past, proven bool) error {
 	return c.Exclusively(ctx, func() error {
 		h, err := l.lockHead(ctx, c)
 		if err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // modelTables is the state of a modelDB after one commit. It does not change afterwards.
@@ -165,7 +165,7 @@ func (*modelPool) Close()                                                    {}
 func (*modelPool) Wrap(err error) error                                      { return err }
 func (*modelPool) Appended()                                                 {}
 func (*modelPool) AwaitAnnouncement(context.Context, eventlog.Position) bool { return false }
-func (*modelPool) ProveDurable(context.Context, sharedlog.Place) error       { return nil }
+func (*modelPool) ProveDurable(context.Context, logstate.Place) error        { return nil }
 
 func (*modelPool) Class(err error) sqllog.Class {
 	final := sqllog.IsFinal(err)
@@ -271,7 +271,7 @@ func (c *modelConn) Exec(ctx context.Context, statement string, args ...any) err
 	case "NewEpoch":
 		return c.write(ctx, "", func(m *modelTables) {
 			id := eventlog.BatchID(args[3].([]byte))
-			m.head.Place = sharedlog.Place{Position: eventlog.Position(args[0].(int64)), Seq: args[1].(int64), Revision: args[2].(int64), ID: id}
+			m.head.Place = logstate.Place{Position: eventlog.Position(args[0].(int64)), Seq: args[1].(int64), Revision: args[2].(int64), ID: id}
 			m.head.Epoch++
 			m.head.Guard++
 		})
@@ -310,7 +310,7 @@ func (m *modelTables) query(statement string, args []any) (result [][]any) {
 	case "Behind":
 		seq := int64(math.MaxInt64)
 		for instance, r := range m.reports {
-			if instance != args[0] && time.Since(r.at) < sharedlog.ReaderTerm {
+			if instance != args[0] && time.Since(r.at) < logstate.ReaderTerm {
 				seq = min(seq, r.seq)
 			}
 		}
@@ -362,13 +362,13 @@ func (c *modelConn) Head(ctx context.Context) (sqllog.Head, error) {
 	return m.head, nil
 }
 
-func (c *modelConn) Tail(ctx context.Context, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+func (c *modelConn) Tail(ctx context.Context, t sqllog.PageQuery) (*sqllog.Page, bool, error) {
 	m, err := c.read(ctx)
 	if err != nil {
 		return nil, false, err
 	}
 	h, from := m.head, t.Next
-	p := &sharedlog.Page{Head: h.Position, Newest: h.Seq, Epoch: h.Epoch, Guard: h.Guard, Floor: m.floor, Previous: m.first(t.After).Batch}
+	p := &sqllog.Page{Head: h.Position, Newest: h.Seq, Epoch: h.Epoch, Guard: h.Guard, Floor: m.floor, Previous: m.first(t.After).Batch}
 	if from == 0 {
 		from = m.first(t.After + 1).Seq
 	}
@@ -380,7 +380,7 @@ func (c *modelConn) Tail(ctx context.Context, t sqllog.PageQuery) (*sharedlog.Pa
 	return p, false, nil
 }
 
-func (c *modelConn) Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *sqllog.Lineage) error {
+func (c *modelConn) Fetch(ctx context.Context, f *sqllog.Fetch, lineage *sqllog.Lineage) error {
 	m, err := c.read(ctx)
 	for i := 0; err == nil && i < len(m.rows); i++ {
 		if r := m.rows[i].Row; slices.Contains(f.Seqs, r.Seq) {

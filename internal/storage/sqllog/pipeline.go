@@ -9,7 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Flush is a commit that follows an append in the same round trip, and is still in flight. When it has succeeded, the batch is durable.
@@ -129,7 +129,7 @@ func (l *Log) checkFlush(ctx context.Context, own *provisionalBatch) error {
 var errDeleted = fmt.Errorf("%w: a provisional batch was deleted while this instance was cut off", eventlog.ErrCompacted)
 
 // lookUp makes p durable, unless it is dropped. One commit does that for the later provisional batches as well.
-func (l *Log) lookUp(ctx context.Context, p sharedlog.Place) error {
+func (l *Log) lookUp(ctx context.Context, p logstate.Place) error {
 	page, err := l.findBatch(ctx, p)
 	switch {
 	case err != nil:
@@ -149,7 +149,7 @@ func (l *Log) lookUp(ctx context.Context, p sharedlog.Place) error {
 }
 
 // proveDurable is Commits.ProveDurable, and remembers its success.
-func (l *Log) proveDurable(ctx context.Context, p sharedlog.Place) error {
+func (l *Log) proveDurable(ctx context.Context, p logstate.Place) error {
 	err := l.Commits.ProveDurable(ctx, p)
 	if err == nil {
 		l.LearnDurable(p)
@@ -159,7 +159,7 @@ func (l *Log) proveDurable(ctx context.Context, p sharedlog.Place) error {
 
 // CommitAfter makes the visible batch p durable: a commit is durable only after all earlier
 // ones. It then reads again, because after a crash or a failover the server may lack p.
-func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
+func (l *Log) CommitAfter(ctx context.Context, p logstate.Place) error {
 	if err := l.Report(ctx, true); err != nil {
 		return err
 	}
@@ -168,32 +168,32 @@ func (l *Log) CommitAfter(ctx context.Context, p sharedlog.Place) error {
 }
 
 // findBatch returns the page after p, or a pipeline.ErrDropped if the log lacks p. A batch that compaction has deleted counts as found.
-func (l *Log) findBatch(ctx context.Context, p sharedlog.Place) (*sharedlog.Page, error) {
+func (l *Log) findBatch(ctx context.Context, p logstate.Place) (*Page, error) {
 	seen := l.Seen()
-	page, _, err := l.TailPage(ctx, &sharedlog.Tail{After: p.Position})
+	page, _, err := l.TailPage(ctx, &Tail{After: p.Position})
 	if err != nil {
 		return nil, err
 	}
 	if err := l.failIfLost(seen.Other(nil, page.Epoch)); err != nil {
 		return nil, err
 	}
-	if page.Head < p.Position || (&sharedlog.Past{Given: p}).Other(page.Previous, page.Epoch) != nil {
+	if page.Head < p.Position || (&logstate.Past{Given: p}).Other(page.Previous, page.Epoch) != nil {
 		return nil, fmt.Errorf("a crash or a failover has lost batch %d: %w", p.Position, pipeline.ErrDropped)
 	}
 	return page, nil
 }
 
 // flushed records that p, a batch of this instance, is durable.
-func (l *Log) flushed(p sharedlog.Place) {
+func (l *Log) flushed(p logstate.Place) {
 	l.LearnDurable(p)
 	l.Commits.Appended()
 }
 
 // LearnDurable records that the log is durable up to p. Only its position and its ID matter. The ID is zero if it is unknown.
-func (l *Log) LearnDurable(p sharedlog.Place) { l.provisional.learn(p) }
+func (l *Log) LearnDurable(p logstate.Place) { l.provisional.learn(p) }
 
 // Durable returns the newest place that is known to be durable.
-func (l *Log) Durable() sharedlog.Place {
+func (l *Log) Durable() logstate.Place {
 	p, _ := l.provisional.known()
 	return p
 }
@@ -215,7 +215,7 @@ func (l *Log) AwaitDurable(position eventlog.Position, limit time.Duration) bool
 }
 
 // tip is Seen for the next append, which follows the provisional batches.
-func (l *Log) tip() sharedlog.Past {
+func (l *Log) tip() logstate.Past {
 	p, ok := l.provisional.newest() // first: Await delivers a batch before it removes it
 	past := l.Seen()
 	if ok {

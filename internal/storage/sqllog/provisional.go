@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // provisional has the batches that the store has got but not awaited yet, and knows how far the log is durable.
@@ -16,12 +16,12 @@ import (
 type provisional struct {
 	mu      sync.Mutex
 	batches []*provisionalBatch // mu; consecutive, oldest first
-	durable sharedlog.Place     // mu
+	durable logstate.Place      // mu
 	more    chan struct{}       // mu; closed when durable rises; nil while nobody waits
 }
 
 type provisionalBatch struct {
-	place   sharedlog.Place
+	place   logstate.Place
 	flush   *Flush // nil unless this instance has appended it without waiting
 	added   time.Time
 	durable chan struct{} // closed when that is known
@@ -42,7 +42,7 @@ func isClosed(c <-chan struct{}) bool {
 func (p *provisional) add(missed []eventlog.Batch, own *provisionalBatch) {
 	var added []*provisionalBatch
 	for i := range missed {
-		added = append(added, &provisionalBatch{place: sharedlog.PlaceOf(&missed[i])})
+		added = append(added, &provisionalBatch{place: logstate.PlaceOf(&missed[i])})
 	}
 	if own != nil {
 		added = append(added, own)
@@ -56,7 +56,7 @@ func (p *provisional) add(missed []eventlog.Batch, own *provisionalBatch) {
 	p.confirm(p.durable.ID)
 }
 
-func (p *provisional) learn(durable sharedlog.Place) {
+func (p *provisional) learn(durable logstate.Place) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.confirm(durable.ID)
@@ -81,7 +81,7 @@ func (p *provisional) confirm(id eventlog.BatchID) {
 }
 
 // known returns how far the log is durable, and a channel that is closed when that rises.
-func (p *provisional) known() (sharedlog.Place, <-chan struct{}) {
+func (p *provisional) known() (logstate.Place, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.more == nil {
@@ -111,11 +111,11 @@ func (p *provisional) oldest() *provisionalBatch {
 	return p.batches[0]
 }
 
-func (p *provisional) newest() (sharedlog.Place, bool) {
+func (p *provisional) newest() (logstate.Place, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.batches) == 0 {
-		return sharedlog.Place{}, false
+		return logstate.Place{}, false
 	}
 	return p.batches[len(p.batches)-1].place, true
 }

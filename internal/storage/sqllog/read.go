@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Tail implements eventlog.Log. It returns fewer batches than requested if they have
@@ -36,7 +36,7 @@ func (l *Log) Tail(ctx context.Context, after eventlog.Position, limit int) ([]e
 			return nil, err
 		}
 		if len(batches) > 0 {
-			l.delivered(sharedlog.PlaceOf(&batches[len(batches)-1]))
+			l.delivered(logstate.PlaceOf(&batches[len(batches)-1]))
 			return batches, nil
 		}
 	}
@@ -50,7 +50,7 @@ func (l *Log) keepDurable(ctx context.Context, batches []eventlog.Batch, r readi
 	if l.Commits.AwaitAnnouncement(ctx, batches[0].Position()) {
 		return nil, nil // it may be about another batch at that position
 	}
-	newest := sharedlog.PlaceOf(&batches[len(batches)-1])
+	newest := logstate.PlaceOf(&batches[len(batches)-1])
 	err := l.proveDurable(ctx, newest)
 	switch {
 	case errors.Is(err, pipeline.ErrDropped):
@@ -66,8 +66,8 @@ func (l *Log) keepDurable(ctx context.Context, batches []eventlog.Batch, r readi
 // readTail reads batches that may be provisional.
 func (l *Log) readTail(ctx context.Context, after eventlog.Position, limit int) ([]eventlog.Batch, reading, error) {
 	r := reading{durable: l.Durable().Position}
-	t := sharedlog.Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
-	batches, err := t.Read(ctx, func(ctx context.Context, t *sharedlog.Tail) (*sharedlog.Page, error) {
+	t := Tail{After: max(after, 0), Limit: limit, Past: l.Seen()}
+	batches, err := t.Read(ctx, func(ctx context.Context, t *Tail) (*Page, error) {
 		p, provisional, err := l.TailPage(ctx, t)
 		r.add(p, provisional)
 		if err == nil {
@@ -75,7 +75,7 @@ func (l *Log) readTail(ctx context.Context, after eventlog.Position, limit int) 
 		}
 		return p, err
 	})
-	if lost := new(sharedlog.LostError); errors.As(err, &lost) {
+	if lost := new(LostError); errors.As(err, &lost) {
 		err = l.failIfLost(lost.Cause)
 	}
 	return batches, r, err
@@ -88,7 +88,7 @@ type reading struct {
 	pages   int
 }
 
-func (r *reading) add(p *sharedlog.Page, provisional bool) {
+func (r *reading) add(p *Page, provisional bool) {
 	if r.pages++; r.pages > 1 || p == nil {
 		return
 	}
@@ -106,7 +106,7 @@ func (r *reading) durablePart(batches []eventlog.Batch) []eventlog.Batch {
 }
 
 // TailPage is Conn.Tail with retries.
-func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Page, provisional bool, err error) {
+func (l *Log) TailPage(ctx context.Context, t *Tail) (p *Page, provisional bool, err error) {
 	err = l.try(ctx, func(ctx context.Context, c Conn) (err error) {
 		p, provisional, err = l.readUnlocked(ctx, c, t)
 		return err
@@ -116,7 +116,7 @@ func (l *Log) TailPage(ctx context.Context, t *sharedlog.Tail) (p *sharedlog.Pag
 
 // readUnlocked reads a page that takes about a second at most. With a fixed size, an instance on a thin link
 // would time out on the same page forever.
-func (l *Log) readUnlocked(ctx context.Context, c Conn, t *sharedlog.Tail) (*sharedlog.Page, bool, error) {
+func (l *Log) readUnlocked(ctx context.Context, c Conn, t *Tail) (*Page, bool, error) {
 	began := time.Now()
 	p, provisional, err := c.Tail(ctx, PageQuery{Tail: t, bytes: l.pace.Now().Down * pace.Budget(time.Second/pace.TransferTime)})
 	if p != nil {
@@ -134,7 +134,7 @@ func rowBytes(rows []eventlog.Row) (bytes int64) {
 
 // PageQuery asks for the next page of a Tail.
 type PageQuery struct {
-	*sharedlog.Tail
+	*Tail
 	bytes  pace.Budget
 	strict bool // omit the record that exceeds bytes, even if it is the first
 }
@@ -142,10 +142,10 @@ type PageQuery struct {
 // ReadPage runs the query for t's next page, which starts at seq from. A read-only server may lack batches that are stored, so
 // the result is then errReadOnly, the driver's error.
 func ReadPage(ctx context.Context, q Querier, sql string, t PageQuery, from any, errReadOnly error) (
-	p *sharedlog.Page, provisional bool, err error,
+	p *Page, provisional bool, err error,
 ) {
 	var writable bool
-	p = &sharedlog.Page{}
+	p = &Page{}
 	var seq *int64 // NULL in the only row of an empty page
 	var r eventlog.Row
 	rows, bytes := min(t.Rows(), int(t.bytes/RowOverhead)), min(int64(t.bytes), eventlog.ReadBytes)
@@ -176,14 +176,14 @@ func (l *Log) Records(ctx context.Context, seqs []int64) (records []eventlog.Rec
 		return nil, nil, err
 	}
 	defer l.ReleaseReader()
-	f := sharedlog.Fetch{Seqs: seqs, Limit: eventlog.ScanBytes, Gaps: true}
+	f := Fetch{Seqs: seqs, Limit: eventlog.ScanBytes, Gaps: true}
 	if err := l.fetch(ctx, &f); err != nil {
 		return nil, nil, err
 	}
 	return f.Records, f.Rest(), nil
 }
 
-func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
+func (l *Log) fetch(ctx context.Context, f *Fetch) error {
 	seen := l.Seen()
 	lineage := Lineage{Position: int64(seen.Given.Position)}
 	err := l.try(ctx, func(ctx context.Context, c Conn) error {
@@ -195,7 +195,7 @@ func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
 		if err == nil && len(f.Records)+len(f.Rest()) < len(f.Seqs) {
 			return l.hiddenRecords(ctx, c)
 		}
-		if !errors.Is(err, sharedlog.ErrGap) {
+		if !errors.Is(err, ErrGap) {
 			return err
 		}
 		if hidden := l.hiddenRecords(ctx, c); hidden != nil {
@@ -205,7 +205,7 @@ func (l *Log) fetch(ctx context.Context, f *sharedlog.Fetch) error {
 		if err := c.QueryRow(ctx, l.SQL.Missing, c.List(f.Missing())...).Scan(&floor, &newest, &found); err != nil {
 			return err
 		}
-		return sharedlog.Missing(f.Missing(), floor, newest, found > 0)
+		return Missing(f.Missing(), floor, newest, found > 0)
 	})
 	l.noteRead(ctx, err)
 	if lineage.Epoch != 0 { // 0: there were no rows

@@ -9,15 +9,15 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/rebase"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Rebase lets an Append follow the batches of other instances.
 type Rebase struct {
 	rebase.Terms
 	*rebase.Headers
-	Past sharedlog.Past // the database must have lost none of it
+	Past logstate.Past // the database must have lost none of it
 
 	Missed []eventlog.Row // set by Conn.Append
 }
@@ -71,7 +71,7 @@ func (l *Log) concludeRebase(batch *eventlog.Batch, a *Append, total int64) ([]e
 		}
 	}
 	moved := rebase.Move(batch, len(missed.Batches), len(rows))
-	a.Place, a.Missed = sharedlog.PlaceOf(&moved), missed.Batches
+	a.Place, a.Missed = logstate.PlaceOf(&moved), missed.Batches
 	l.presence.confirm()
 	l.appended(a, total)
 	if len(rows) > 0 {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // A crash or a failover takes back the newest commits, of any kind. An append names the batch before it, so it cannot follow one that
@@ -84,7 +83,7 @@ func (l *Log) tryStep(ctx context.Context, c Conn, fn func(context.Context, Conn
 		}
 		return l.countStep(ctx, c)
 	})
-	if lost, ok := errors.AsType[*sharedlog.LostError](err); ok {
+	if lost, ok := errors.AsType[*LostError](err); ok {
 		return l.failIfLost(lost.Cause)
 	}
 	if errors.Is(err, eventlog.ErrTakenBack) {
@@ -111,7 +110,7 @@ func (l *Log) checkPremise(ctx context.Context, c Conn) error {
 		return errBehind // the next attempt's checkHead judges it
 	}
 	if cause := seen.Other(batch, head.Epoch); cause != nil {
-		return &sharedlog.LostError{Cause: cause}
+		return &LostError{Cause: cause}
 	}
 	if l.steps.done == 0 || bytes.Compare(stored, counter(l.steps.done)) >= 0 {
 		return nil

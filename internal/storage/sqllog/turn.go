@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -44,9 +44,9 @@ type turn struct {
 	hold   *pace.Hold
 	staged map[string]int // the result of stage
 
-	past        sharedlog.Past // when the turn began
+	past        logstate.Past // when the turn began
 	missed      []eventlog.Batch
-	head        sharedlog.Place
+	head        logstate.Place
 	guard       int64 // another instance may have raised it while this one queued
 	provisional bool
 
@@ -134,7 +134,7 @@ func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
 		return err
 	}
 	r := reading{durable: l.Durable().Position}
-	_, err = l.readMore(ctx, t, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
+	_, err = l.readMore(ctx, t, func(ctx context.Context, tail *Tail) (*Page, error) {
 		p, provisional, err := l.readUnlocked(ctx, c, tail)
 		r.add(p, provisional)
 		return p, err
@@ -142,7 +142,7 @@ func (l *Log) prepareTurn(ctx context.Context, c Conn, t *turn) (err error) {
 	if r.pages > 1 { // a pooler may hide a crash between them
 		t.missed, t.head = r.durablePart(t.missed), t.past.Seen
 		if len(t.missed) > 0 {
-			t.head = sharedlog.PlaceOf(&t.missed[len(t.missed)-1])
+			t.head = logstate.PlaceOf(&t.missed[len(t.missed)-1])
 		}
 	}
 	return err
@@ -179,10 +179,10 @@ func (l *Log) holdTurn(ctx, waiting context.Context, c Conn, t *turn) error {
 
 // readMissed begins the turn, and reads up to the head.
 func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
-	var first *sharedlog.Page
+	var first *Page
 	var locked time.Time
 	limit := l.pace.Now().Down
-	read := func(ctx context.Context, tail *sharedlog.Tail) (p *sharedlog.Page, err error) {
+	read := func(ctx context.Context, tail *Tail) (p *Page, err error) {
 		q := PageQuery{Tail: tail, bytes: limit - pace.Budget(t.hold.Received), strict: limit < eventlog.ReadBytes}
 		switch {
 		case first == nil:
@@ -215,28 +215,28 @@ func (l *Log) readMissed(ctx context.Context, c Conn, t *turn) error {
 	return nil
 }
 
-type pageFunc = func(context.Context, *sharedlog.Tail) (*sharedlog.Page, error)
+type pageFunc = func(context.Context, *Tail) (*Page, error)
 
 // readMore adds the next batches to t.missed, and reports whether there were any.
 func (l *Log) readMore(ctx context.Context, t *turn, read pageFunc) (bool, error) {
-	tail := &sharedlog.Tail{After: t.after, Limit: math.MaxInt, Past: t.past}
+	tail := &Tail{After: t.after, Limit: math.MaxInt, Past: t.past}
 	if len(t.missed) > 0 {
 		tail.After, tail.Past.Given = t.head.Position, t.head
 	}
-	batches, err := tail.Read(ctx, func(ctx context.Context, tail *sharedlog.Tail) (*sharedlog.Page, error) {
+	batches, err := tail.Read(ctx, func(ctx context.Context, tail *Tail) (*Page, error) {
 		p, err := read(ctx, tail)
 		if err == nil && !l.continues(tail, p) {
 			err = errNoTurn
 		}
 		return p, err
 	})
-	if errors.As(err, new(*sharedlog.LostError)) {
+	if errors.As(err, new(*LostError)) {
 		return false, errNoTurn
 	}
 	if err != nil || len(batches) == 0 {
 		return false, err
 	}
-	t.missed, t.head = append(t.missed, batches...), sharedlog.PlaceOf(&batches[len(batches)-1])
+	t.missed, t.head = append(t.missed, batches...), logstate.PlaceOf(&batches[len(batches)-1])
 	return true, nil
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 // lead: only one instance leads at a time. After the death of the leader, another one
@@ -144,7 +144,7 @@ func (s *Suite[L]) notes(t *testing.T) {
 			t.Fatalf("RenewLease: %v, %v", ok, err)
 		}
 	}
-	check(3, sharedlog.MaxLeft, sharedlog.MaxLeft)
+	check(3, sqllog.MaxLeft, sqllog.MaxLeft)
 	if left, err := log.ExpireLeases(ctx, []int64{4}); err != nil || len(left) != 0 {
 		t.Fatalf("ExpireLeases: %v, %v", left, err)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // compactWaits: Compact does not delete what another running instance has not read.
@@ -37,7 +37,7 @@ func (s *Suite[L]) compactWaits(t *testing.T) {
 	if err := log.Compact(context.Background(), []int64{1}); err != nil {
 		t.Fatalf("Compact: %v", err)
 	}
-	if took := time.Since(start); took > sharedlog.ReaderTerm/2 {
+	if took := time.Since(start); took > logstate.ReaderTerm/2 {
 		t.Errorf("Compact took %v", took)
 	}
 	if _, err := log.Values(context.Background(), []int64{1}, nil); !errors.Is(err, eventlog.ErrCompacted) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -117,7 +117,7 @@ func (commits) Appended() {}
 
 func (commits) AwaitAnnouncement(context.Context, eventlog.Position) bool { return false }
 
-func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
+func (c commits) ProveDurable(ctx context.Context, p logstate.Place) error {
 	return c.l.core.CommitAfter(ctx, p)
 }
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -49,7 +49,7 @@ func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, more bool,
 
 func (c conn) Report(ctx context.Context, seq int64, mustLast bool) (others int, err error) {
 	if err = c.Exec(ctx, reportReader, c.l.core.Instance, seq); err == nil {
-		err = c.QueryRow(ctx, countReaders, c.l.core.Instance, sharedlog.ReaderTerm.Seconds()).Scan(&others)
+		err = c.QueryRow(ctx, countReaders, c.l.core.Instance, logstate.ReaderTerm.Seconds()).Scan(&others)
 	}
 	if err == nil && mustLast {
 		err = c.confirmCommit(ctx)

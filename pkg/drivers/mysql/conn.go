@@ -20,7 +20,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -35,7 +34,7 @@ const (
 type connector struct {
 	set    *settings
 	logger *logrus.Entry // without it, unreadable files are errors
-	latest sharedlog.Latest[mysql.Config]
+	latest sqllog.Latest[mysql.Config]
 
 	// create lets the connector create the database if it does not exist.
 	create bool

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
 // Driver is the driver of MySQL and MariaDB.
@@ -56,7 +56,7 @@ func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared
 
 // Open implements driver.Location.
 func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {
-	return &sharedlog.Store[*Log]{
+	return &sqllog.Store[*Log]{
 		First: func(ctx context.Context) (*Log, error) {
 			return Open(ctx, Options{URL: string(p), Logger: cfg.Logger, Actions: cfg.Actions})
 		},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // A command confirms commits from the server's status, which every user may read. A commit of its own would need more rights,
@@ -97,7 +97,7 @@ func (w witness) awaitRedoLog(ctx context.Context) error {
 		})
 	}
 	var running int // without servers, no commit is in flight
-	if err := w.QueryRow(ctx, selectInstances, sharedlog.ReaderTerm.Seconds()).Scan(&running); err != nil || running == 0 {
+	if err := w.QueryRow(ctx, selectInstances, logstate.ReaderTerm.Seconds()).Scan(&running); err != nil || running == 0 {
 		return err
 	}
 	return errStillRunning

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 func (l *Log) FailAppend(persisted bool) { l.core.FailAppend(persisted) }
@@ -18,7 +18,7 @@ func (l *Log) DelayAppend(b *eventlog.Batch) (func() (bool, error), error) {
 func (l *Log) Report() error { return l.core.Report(context.Background(), false) }
 
 // ReaderTerm is how long other instances wait for a silent one.
-const ReaderTerm = sharedlog.ReaderTerm
+const ReaderTerm = logstate.ReaderTerm
 
 // Claim makes this instance the lessor.
 func (l *Log) Claim() (bool, error) { return l.core.Claim(context.Background(), true) }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // No statement can exceed max_allowed_packet, and a dump doubles a blob's size. A blob that would
@@ -31,7 +30,7 @@ var historySQL = sqllog.HistorySQL{
 	Delete: "DELETE h FROM keelson_history h JOIN (SELECT CAST(? AS BINARY) AS name) b ON h.name >= b.name AND h.name < CONCAT(b.name, '$')",
 }
 
-var historyReadSQL = sharedlog.HistorySQL{
+var historyReadSQL = sqllog.HistoryReadSQL{
 	Exists: historySQL.Exists,
 	List:   historySQL.List,
 	Get:    "SELECT data FROM keelson_history WHERE name = ?",
@@ -49,14 +48,14 @@ func (l *Log) createOptional(ctx context.Context, c *sql.Conn) error {
 
 // history joins the parts of the blobs that exceed the server's packet limit.
 type history struct {
-	*sharedlog.History
+	*sqllog.HistoryReader
 	*sqllog.HistoryWriter
 }
 
 var _ archive.SharedBlobs = history{}
 
 func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) error) error {
-	db, err := h.History.Open(standby)
+	db, err := h.HistoryReader.Open(standby)
 	if err != nil {
 		return err
 	}
@@ -72,7 +71,7 @@ func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) erro
 // List implements archive.Blobs. information_schema omits a table on which the user has no
 // privilege, so only a query shows that there is no history.
 func (h history) List(ctx context.Context) (map[string]int64, error) {
-	sizes, err := h.History.List(ctx)
+	sizes, err := h.HistoryReader.List(ctx)
 	if err != nil || len(sizes) > 0 {
 		return sizes, err
 	}
@@ -102,7 +101,7 @@ func (c conn) InsertBlob(ctx context.Context, name string, data []byte) error {
 
 // Get implements archive.Blobs.
 func (h history) Get(ctx context.Context, name string) ([]byte, error) {
-	data, err := h.History.Get(ctx, name)
+	data, err := h.HistoryReader.Get(ctx, name)
 	if !errors.Is(err, archive.ErrDropped) {
 		return data, err
 	}

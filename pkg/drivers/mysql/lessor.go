@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // One instance at a time keeps the deadlines of leases: the one that the row in
@@ -68,9 +67,9 @@ const (
 	deleteRenewals  = "DELETE FROM keelson_renewal WHERE lease IN "
 
 	// maxTTL, in seconds, is a time that a DATETIME can hold. A lease may have more.
-	maxTTL = int64(sharedlog.MaxLeft / time.Second)
+	maxTTL = int64(sqllog.MaxLeft / time.Second)
 
-	claimSeconds = int(sharedlog.ClaimTerm / time.Second)
+	claimSeconds = int(sqllog.ClaimTerm / time.Second)
 )
 
 func (c conn) Claim(ctx context.Context, term int64) (held bool, previous int64, err error) {

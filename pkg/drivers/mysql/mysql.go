@@ -14,7 +14,6 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Options are the options of Open.
@@ -36,8 +35,8 @@ type Options struct {
 // Log is the log in a MySQL or MariaDB database, which instances share. It implements
 // driver.Log and lease.Notes.
 type Log struct {
-	*sharedlog.Life
-	*sharedlog.Status
+	*sqllog.Life
+	*sqllog.Status
 	operations
 
 	core      *sqllog.Log

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/check"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // History implements driver.Offline.
@@ -25,7 +24,7 @@ func (p Place) History() archive.Blobs {
 		return nil // Open says why
 	}
 	primary, anyHost := newConnector(set, nil, false), newConnector(set, nil, true)
-	reader := &sharedlog.History{
+	reader := &sqllog.HistoryReader{
 		Open: func(standby bool) (*sql.DB, error) {
 			if standby {
 				return anyHost.open(1, 1), nil

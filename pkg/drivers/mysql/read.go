@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Statements on the log name their index: with the statistics of a small table, the optimizer
@@ -65,12 +64,12 @@ var (
 		" q STRAIGHT_JOIN keelson_log r FORCE INDEX (PRIMARY) ON r.seq = q.seq WHERE q.preceding < ? ORDER BY q.seq"
 )
 
-func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, provisional bool, err error) {
+func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sqllog.Page, provisional bool, err error) {
 	return c.tail(ctx, t, selectTail)
 }
 
 // tail runs a query that ends with selectTail.
-func (c conn) tail(ctx context.Context, t sqllog.PageQuery, query string) (p *sharedlog.Page, provisional bool, err error) {
+func (c conn) tail(ctx context.Context, t sqllog.PageQuery, query string) (p *sqllog.Page, provisional bool, err error) {
 	from, err := c.first(ctx, t.Tail)
 	if err != nil {
 		return nil, false, err
@@ -85,7 +84,7 @@ func (c conn) tail(ctx context.Context, t sqllog.PageQuery, query string) (p *sh
 
 // first returns the seq of the first record of t's next page. If there is none, it
 // returns a seq that no record has.
-func (c conn) first(ctx context.Context, t *sharedlog.Tail) (seq int64, err error) {
+func (c conn) first(ctx context.Context, t *sqllog.Tail) (seq int64, err error) {
 	switch {
 	case t.Next > 0:
 		return t.Next, nil
@@ -99,7 +98,7 @@ func (c conn) first(ctx context.Context, t *sharedlog.Tail) (seq int64, err erro
 	return seq, err
 }
 
-func (c conn) Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *sqllog.Lineage) error {
+func (c conn) Fetch(ctx context.Context, f *sqllog.Fetch, lineage *sqllog.Lineage) error {
 	var r eventlog.Row
 	return c.Each(ctx, fmt.Sprintf(selectValues, numbers(f.Seqs)), []any{lineage.Position, int64(f.Limit)},
 		[]any{&r.Seq, &r.Header, &r.Key, &r.Value, &lineage.Epoch, &lineage.Batch}, func() error { return f.Add(&r, sqllog.RowOverhead+int(r.Bytes())) })

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
@@ -99,7 +98,7 @@ func (t *tlsSettings) config() (*tls.Config, error) {
 		}
 		pair, err := tls.LoadX509KeyPair(t.cert, t.key)
 		if err != nil {
-			return nil, fmt.Errorf("ssl-cert and ssl-key: %w", secretfile.ExplainKey(t.key, err))
+			return nil, fmt.Errorf("ssl-cert and ssl-key: %w", smallfile.ExplainKey(t.key, err))
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}

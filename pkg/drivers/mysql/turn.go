@@ -11,7 +11,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // holdHead locks the head without changing it, and has no result. InnoDB grants the lock in
@@ -125,7 +124,7 @@ func (c conn) beginHold(ctx context.Context, h *pace.Hold) (statements []string)
 	return statements
 }
 
-func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sqllog.Page, bool, error) {
 	defer c.l.holding.Store(true)
 	begin := c.beginHold(ctx, h)
 	if c.pipelines() && t.After == t.Past.Given.Position { // else the first seq must be looked up under the lock

@@ -15,7 +15,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/keelson-io/keelson/internal/base/secretfile"
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -310,7 +310,7 @@ func (s *settings) shown() string {
 func (s *settings) readPassword() (string, error) {
 	switch {
 	case s.file != "":
-		text, err := secretfile.Read(s.file)
+		text, err := smallfile.ReadSecret(s.file)
 		if err != nil {
 			return "", fmt.Errorf("password-file: %w", err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // With a synchronous standby, PostgreSQL first writes a commit and then waits for the
@@ -104,7 +104,7 @@ func (c commits) AwaitAnnouncement(ctx context.Context, position eventlog.Positi
 	return err == nil && l.core.AwaitDurable(position, 0)
 }
 
-func (c commits) ProveDurable(ctx context.Context, p sharedlog.Place) error {
+func (c commits) ProveDurable(ctx context.Context, p logstate.Place) error {
 	if err := c.l.core.CommitAfter(ctx, p); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -79,7 +79,7 @@ func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, 
 	var older bool
 	var marked *eventlog.Position
 	err = commit(c.pg, func() error {
-		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, sharedlog.ReaderTerm.Seconds(), durable).Scan(&others, &older, &marked, nil)
+		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, logstate.ReaderTerm.Seconds(), durable).Scan(&others, &older, &marked, nil)
 	})
 	if durable && errors.Is(err, context.DeadlineExceeded) {
 		err = suspectStandby(err)

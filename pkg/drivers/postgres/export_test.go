@@ -7,7 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // SettingSource returns where a pooled session has a setting from.
@@ -26,7 +26,7 @@ func (l *Log) DelayAppend(b *eventlog.Batch) (func() (bool, error), error) {
 func (l *Log) Report() error { return l.core.Report(context.Background(), false) }
 
 // ReaderTerm is how long other instances wait for a silent one.
-const ReaderTerm = sharedlog.ReaderTerm
+const ReaderTerm = logstate.ReaderTerm
 
 // Claim makes this instance the lessor.
 func (l *Log) Claim() (bool, error) { return l.core.Claim(context.Background(), true) }

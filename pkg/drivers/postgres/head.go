@@ -6,7 +6,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -41,7 +41,7 @@ var errReadOnly = errors.New("the database is read-only")
 func (c conn) Head(ctx context.Context) (h sqllog.Head, err error) {
 	var readOnly string
 	var unseen eventlog.Position
-	var marked sharedlog.Place
+	var marked logstate.Place
 	var id []byte
 	provisional, durable := true, c.l.core.Durable().Position // before the query: a crash may replace the head
 	if c.l.flushes {

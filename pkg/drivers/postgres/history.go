@@ -10,7 +10,6 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -39,7 +38,7 @@ func (c conn) InsertBlob(ctx context.Context, name string, data []byte) error {
 }
 
 type history struct {
-	*sharedlog.History
+	*sqllog.HistoryReader
 	*sqllog.HistoryWriter
 }
 
@@ -57,7 +56,7 @@ func (p Place) History() archive.Blobs {
 	}
 	anyHost.allowStandby()
 	in := func(sql string) string { return ownMark + inSchema(sql, set.schema) }
-	reader := &sharedlog.History{
+	reader := &sqllog.HistoryReader{
 		Open: func(standby bool) (*sql.DB, error) {
 			set := set
 			if standby {
@@ -66,7 +65,7 @@ func (p Place) History() archive.Blobs {
 			config := set.pool.ConnConfig.Copy()
 			return stdlib.OpenDB(*config, stdlib.OptionBeforeConnect(set.beforeConnect), stdlib.OptionAfterConnect(set.afterConnect)), nil
 		},
-		SQL: sharedlog.HistorySQL{
+		SQL: sqllog.HistoryReadSQL{
 			Exists:  in(selectHistoryTable),
 			List:    in(historySQL.List),
 			Get:     in("SELECT data FROM keelson.history WHERE name = $1"),

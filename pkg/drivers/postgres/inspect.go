@@ -10,7 +10,6 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -92,7 +91,7 @@ func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, er
 
 // OpenReadOnly opens the log of a schema in its present state. The errors are those of
 // Inspect.
-func OpenReadOnly(ctx context.Context, url string) (*sharedlog.ReadOnly, error) {
+func OpenReadOnly(ctx context.Context, url string) (*sqllog.SnapshotLog, error) {
 	in, err := Inspect(ctx, url)
 	if err != nil {
 		return nil, err
@@ -100,5 +99,5 @@ func OpenReadOnly(ctx context.Context, url string) (*sharedlog.ReadOnly, error) 
 	if err := in.keepDurable(ctx); err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
-	return &sharedlog.ReadOnly{Reads: in}, nil
+	return &sqllog.SnapshotLog{Reads: in}, nil
 }

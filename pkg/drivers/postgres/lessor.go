@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // One instance at a time keeps the deadlines of leases: the one that the row in lessor
@@ -88,7 +87,7 @@ const (
 
 func (c conn) Claim(ctx context.Context, term int64) (held bool, previous int64, err error) {
 	var claimed int
-	args := []any{c.l.core.Instance, sharedlog.ClaimTerm.Seconds(), term != 0, sqllog.MaxClaim.Seconds(), term}
+	args := []any{c.l.core.Instance, sqllog.ClaimTerm.Seconds(), term != 0, sqllog.MaxClaim.Seconds(), term}
 	err = c.QueryRow(ctx, claimLessor, args...).Scan(&claimed, &previous, nil)
 	return claimed > 0, previous, err
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // The marker is a row of the table reader that belongs to no instance. Its seq is a position up to which the log is durable. It
@@ -99,7 +99,7 @@ func (l *Log) noteFlushError(err error) {
 // sharesFsyncs reports whether appends may skip the wait. The database has the last word: see skipWait.
 func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideOlder.Load() && !l.denied.Load() }
 
-func (c conn) raiseMarker(ctx context.Context, p sharedlog.Place) error {
+func (c conn) raiseMarker(ctx context.Context, p logstate.Place) error {
 	if !c.l.flushes {
 		return nil
 	}

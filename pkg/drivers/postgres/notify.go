@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // PostgreSQL commits transactions with a NOTIFY one at a time, on the whole server, and
@@ -163,7 +163,7 @@ func (l *Log) handleNotification(payload string) (eventlog.Position, bool) {
 	position := eventlog.Position(number)
 	epoch := strconv.FormatInt(l.core.Seen().Epoch, 10)
 	if err == nil && len(fields) > 2 && fields[2] == epoch {
-		durable := sharedlog.Place{Position: position}
+		durable := logstate.Place{Position: position}
 		if len(fields) > 3 {
 			id, _ := hex.DecodeString(fields[3]) // without it, the announcement confirms no provisional batch
 			copy(durable.ID[:], id)

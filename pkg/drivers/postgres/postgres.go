@@ -16,7 +16,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // Options are the options of Open.
@@ -39,8 +38,8 @@ type Options struct {
 // Log is the log in a schema of a PostgreSQL database, which instances share. It implements
 // driver.Log and lease.Notes.
 type Log struct {
-	*sharedlog.Life
-	*sharedlog.Status
+	*sqllog.Life
+	*sqllog.Status
 	operations
 
 	core   *sqllog.Log

@@ -5,7 +5,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -83,7 +82,7 @@ const (
 		SELECT coalesce(sum(pg_relation_size(oid)), 0)::bigint FROM files`
 )
 
-func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, provisional bool, err error) {
+func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sqllog.Page, provisional bool, err error) {
 	var from *int64
 	if t.Next > 0 {
 		from = &t.Next
@@ -92,12 +91,12 @@ func (c conn) Tail(ctx context.Context, t sqllog.PageQuery) (p *sharedlog.Page, 
 }
 
 // readPage also reports whether the page may be provisional.
-func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (*sharedlog.Page, bool, error) {
+func (c conn) readPage(ctx context.Context, q sqllog.Querier, t sqllog.PageQuery, from *int64) (*sqllog.Page, bool, error) {
 	p, replicated, err := sqllog.ReadPage(ctx, q, selectTail, t, from, errReadOnly)
 	return p, replicated || c.l.flushes, err
 }
 
-func (c conn) Fetch(ctx context.Context, f *sharedlog.Fetch, lineage *sqllog.Lineage) error {
+func (c conn) Fetch(ctx context.Context, f *sqllog.Fetch, lineage *sqllog.Lineage) error {
 	var r eventlog.Row
 	return c.Each(ctx, selectValues, []any{f.Seqs, int64(f.Limit), lineage.Position},
 		[]any{&r.Seq, &r.Header, &r.Key, &r.Value, &lineage.Epoch, &lineage.Batch}, func() error { return f.Add(&r, len(r.Value)) })

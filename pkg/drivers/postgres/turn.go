@@ -11,7 +11,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/pace"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 const (
@@ -59,7 +58,7 @@ func (c conn) Stage(ctx context.Context, h *pace.Hold, values [][]byte) error {
 	return c.Exec(ctx, stageValues, values)
 }
 
-func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sharedlog.Page, bool, error) {
+func (c conn) BeginTurn(ctx context.Context, h *pace.Hold, t sqllog.PageQuery) (*sqllog.Page, bool, error) {
 	var steps []step
 	if h.Staged == 0 {
 		steps = append(steps, step{sql: beginTurn})

@@ -15,7 +15,6 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // DefaultSchema is used if the URL names no schema.
@@ -50,7 +49,7 @@ type settings struct {
 	proxied   atomic.Bool // a connection has led through a proxy; see proxy.go
 
 	logger *logrus.Entry // set by connect; without it, unreadable files are errors
-	latest sharedlog.Latest[pgx.ConnConfig]
+	latest sqllog.Latest[pgx.ConnConfig]
 
 	login    atomic.Pointer[login] // of the latest connection
 	step     atomic.Value          // what that connection was doing last, for errors

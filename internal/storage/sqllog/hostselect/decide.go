@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // role is the kind of process that needs a host.
@@ -193,7 +193,7 @@ func (r rules) checkInUse(best *host, candidates []*host) error {
 		case h == best, h.Peers != 0, h.head.Epoch == 0:
 		case h.head.Epoch != best.head.Epoch, h.head.Guard < best.head.Guard: // superseded
 		case r.role == running && !r.hasSeenWrites(h):
-		case r.instances(h, sharedlog.ReaderTerm) > r.instances(best, sharedlog.ReaderTerm):
+		case r.instances(h, logstate.ReaderTerm) > r.instances(best, logstate.ReaderTerm):
 			return errInUse(best, h)
 		}
 	}
@@ -251,7 +251,7 @@ func (c client) readsPrimary(best *host) bool { return c.role == reader && best.
 // isSeparate reports whether instances use a host, but their reports do not reach the other. Nodes
 // of one cluster, and two addresses of one server, share them. The longer term allows for replication lag.
 func (f *facts) isSeparate(used, other *host) bool {
-	return f.instances(used, sharedlog.ReaderTerm*2/3) > 0 && f.instances(other, sharedlog.ReaderTerm) == 0
+	return f.instances(used, logstate.ReaderTerm*2/3) > 0 && f.instances(other, logstate.ReaderTerm) == 0
 }
 
 // dominant returns the first host that beats all others, or nil.

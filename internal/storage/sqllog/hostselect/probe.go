@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Once a host is known to have all data, the others get slowWait to answer, and those that were silent
@@ -38,7 +38,7 @@ type host struct {
 	name   string
 	state  state
 	err    error
-	head   sharedlog.Counters
+	head   logstate.Counters
 	seen   relation // to what the log has seen; behind if the epochs differ
 
 	took    time.Duration // by the probe

@@ -9,7 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // failbackDelay is how long a log waits for its host before it switches to one that lacks writes. It covers a restart.
@@ -38,7 +38,7 @@ type round struct {
 	*Selector
 	client
 	previous Selection
-	seen     sharedlog.Past // by the log, before the round
+	seen     logstate.Past // by the log, before the round
 	guard    int64
 
 	began       time.Time

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/storage/driver"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 const (
@@ -33,7 +33,7 @@ type Prober interface {
 // Reader reads one host, without retries. It is for one goroutine at a time.
 type Reader interface {
 	// Head returns zero for a host without tables.
-	Head(ctx context.Context) (sharedlog.Counters, error)
+	Head(ctx context.Context) (logstate.Counters, error)
 	// BatchAt returns bytes that begin with the id of a batch, or none if it is compacted.
 	BatchAt(ctx context.Context, position int64) ([]byte, error)
 	// Instances counts the instances that have reported within term.
@@ -62,7 +62,7 @@ type Probe struct {
 // Log is the log for which a Selector selects. It is safe for concurrent use.
 type Log interface {
 	// Known returns what the log or its predecessor has seen; the epoch is 0 if neither was loaded.
-	Known() (seen sharedlog.Past, guard int64)
+	Known() (seen logstate.Past, guard int64)
 	// Switched is called after another host has been selected.
 	Switched()
 	// Background runs fn in a goroutine that ends with the log. It returns false if the log is closed.

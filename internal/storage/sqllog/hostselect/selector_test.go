@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
 )
 
 // These tests cover orders and delays that real servers cannot produce reliably.
@@ -42,17 +42,17 @@ type fakeHost struct {
 	reads            int
 }
 
-func batchAt(log string, position int) sharedlog.Place {
-	return sharedlog.Place{Position: eventlog.Position(position), ID: eventlog.BatchID{log[position-1]}}
+func batchAt(log string, position int) logstate.Place {
+	return logstate.Place{Position: eventlog.Position(position), ID: eventlog.BatchID{log[position-1]}}
 }
 
-func (h *fakeHost) Head(context.Context) (sharedlog.Counters, error) {
+func (h *fakeHost) Head(context.Context) (logstate.Counters, error) {
 	if h.reads++; h.empty || h.reads > 1 && h.later != nil {
-		return sharedlog.Counters{}, h.later
+		return logstate.Counters{}, h.later
 	}
 	p := batchAt(h.log, len(h.log))
 	h.log = cmp.Or(h.next, h.log)
-	return sharedlog.Counters{Position: int64(p.Position), Batch: p.HeadID(), Epoch: h.epoch + 1, Guard: h.guard + 1}, nil
+	return logstate.Counters{Position: int64(p.Position), Batch: p.HeadID(), Epoch: h.epoch + 1, Guard: h.guard + 1}, nil
 }
 
 func (h *fakeHost) BatchAt(_ context.Context, position int64) ([]byte, error) {
@@ -90,12 +90,12 @@ func (fakeHosts) Busy(err error) bool { return errors.Is(err, errBusy) }
 // fakeLog has seen one batch for each of its letters. It runs nothing in the background.
 type fakeLog string
 
-func (l fakeLog) Known() (sharedlog.Past, int64) {
+func (l fakeLog) Known() (logstate.Past, int64) {
 	if l == "" {
-		return sharedlog.Past{}, 0
+		return logstate.Past{}, 0
 	}
 	p := batchAt(string(l), len(l))
-	return sharedlog.Past{Seen: p, Given: p, Epoch: 1}, 1
+	return logstate.Past{Seen: p, Given: p, Epoch: 1}, 1
 }
 
 func (fakeLog) Switched()                             {}

@@ -9,7 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
-	"github.com/keelson-io/keelson/pkg/drivers/sharedlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // TestDoubtfulHost: a choice that may miss the newest writes is logged, once, and the message
@@ -125,7 +125,7 @@ func TestSeparateHosts(t *testing.T) {
 
 func TestStaleWarning(t *testing.T) {
 	at := func(name string, peers int, epoch int64) *host {
-		return &host{name: name, Probe: &Probe{Peers: peers}, head: sharedlog.Counters{Epoch: epoch}}
+		return &host{name: name, Probe: &Probe{Peers: peers}, head: logstate.Counters{Epoch: epoch}}
 	}
 	for h, stop := range map[*host]bool{at("old", 0, 1): true, at("alone", 1, 1): true, at("member", 2, 1): false, at("empty", 0, 0): false} {
 		if got := staleWarning(h, at("best", 2, 1)); strings.Contains(got, "stop ") != stop || strings.Contains(got, "revision 0") {

@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"
@@ -16,10 +16,10 @@ import (
 // ErrReadOnly: a ReadOnly does not do that.
 var ErrReadOnly = errors.New("log: opened read-only")
 
-// ReadOnly is a log as it was when it was opened, beside instances that run: to be loaded
+// SnapshotLog is a log as it was when it was opened, beside instances that run: to be loaded
 // and scanned. It changes nothing, so that a user who may only SELECT and a standby do. It
 // is used by one goroutine.
-type ReadOnly struct {
+type SnapshotLog struct {
 	Reads Snapshot
 	head  eventlog.Position
 }
@@ -39,9 +39,9 @@ type Snapshot interface {
 	Close() error
 }
 
-// NewSource returns the data of r. The source owns r: its Close closes r, and so does an
+// newLogSource returns the data of r. The source owns r: its Close closes r, and so does an
 // error of NewSource.
-func NewSource(ctx context.Context, r *ReadOnly, logger *logrus.Entry) (snapshot.Source, error) {
+func newLogSource(ctx context.Context, r *SnapshotLog, logger *logrus.Entry) (snapshot.Source, error) {
 	used := r.Reads.InUse(ctx)
 	src, err := datalog.NewSource(ctx, r, logger)
 	if !used {
@@ -52,17 +52,17 @@ func NewSource(ctx context.Context, r *ReadOnly, logger *logrus.Entry) (snapshot
 	return snapshot.InUse(src), nil
 }
 
-var _ eventlog.Log = (*ReadOnly)(nil)
+var _ eventlog.Log = (*SnapshotLog)(nil)
 
 // Load implements eventlog.Log.
-func (r *ReadOnly) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
+func (r *SnapshotLog) Load(ctx context.Context, fn func(*eventlog.Record) error) (eventlog.Head, error) {
 	head, err := r.Reads.Load(ctx, fn)
 	r.head = head.Position
 	return head, err
 }
 
 // Scan implements eventlog.Log, after Load.
-func (r *ReadOnly) Scan(_ context.Context, begin func(eventlog.Position) (int64, error)) (eventlog.Scan, error) {
+func (r *SnapshotLog) Scan(_ context.Context, begin func(eventlog.Position) (int64, error)) (eventlog.Scan, error) {
 	through, err := begin(r.head)
 	if err != nil {
 		return nil, err
@@ -71,34 +71,34 @@ func (r *ReadOnly) Scan(_ context.Context, begin func(eventlog.Position) (int64,
 }
 
 // Head implements eventlog.Log.
-func (r *ReadOnly) Head(context.Context) (eventlog.Position, error) { return r.head, nil }
+func (r *SnapshotLog) Head(context.Context) (eventlog.Position, error) { return r.head, nil }
 
 // Append refuses.
-func (*ReadOnly) Append(context.Context, *eventlog.Batch) error { return ErrReadOnly }
+func (*SnapshotLog) Append(context.Context, *eventlog.Batch) error { return ErrReadOnly }
 
 // Tail refuses.
-func (*ReadOnly) Tail(context.Context, eventlog.Position, int) ([]eventlog.Batch, error) {
+func (*SnapshotLog) Tail(context.Context, eventlog.Position, int) ([]eventlog.Batch, error) {
 	return nil, ErrReadOnly
 }
 
 // Values refuses.
-func (*ReadOnly) Values(context.Context, []int64, *eventlog.Loan) ([][]byte, error) {
+func (*SnapshotLog) Values(context.Context, []int64, *eventlog.Loan) ([][]byte, error) {
 	return nil, ErrReadOnly
 }
 
 // Records refuses.
-func (*ReadOnly) Records(context.Context, []int64) ([]eventlog.Record, []int64, error) {
+func (*SnapshotLog) Records(context.Context, []int64) ([]eventlog.Record, []int64, error) {
 	return nil, nil, ErrReadOnly
 }
 
 // Compact refuses.
-func (*ReadOnly) Compact(context.Context, []int64) error { return ErrReadOnly }
+func (*SnapshotLog) Compact(context.Context, []int64) error { return ErrReadOnly }
 
 // Size implements eventlog.Log; it is not known.
-func (*ReadOnly) Size() eventlog.Size { return eventlog.Size{} }
+func (*SnapshotLog) Size() eventlog.Size { return eventlog.Size{} }
 
 // Defragment refuses.
-func (*ReadOnly) Defragment(context.Context) error { return ErrReadOnly }
+func (*SnapshotLog) Defragment(context.Context) error { return ErrReadOnly }
 
 // Close implements eventlog.Log.
-func (r *ReadOnly) Close() error { return r.Reads.Close() }
+func (r *SnapshotLog) Close() error { return r.Reads.Close() }

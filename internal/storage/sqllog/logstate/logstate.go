@@ -1,13 +1,28 @@
-package sharedlog
+// Package logstate describes a shared log: its head, and what an instance has seen of it.
+// The log and the choice of a host both compare these.
+package logstate
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
 )
+
+// ReaderTerm is how long an instance counts as running after its last report.
+const ReaderTerm = 15 * time.Second
+
+// Counters are the data beside the records: the head, and what compaction has deleted.
+type Counters struct {
+	Position, Seq, Revision int64
+	Batch                   []byte
+	Epoch, Guard            int64
+	Appended                int64 // bytes
+	Floor, Deleted, Freed   int64
+}
 
 // Place is the place of a batch in the log.
 type Place struct {

@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // TailRows is the largest number of rows on a page of a Tail.
@@ -27,8 +28,8 @@ type Page struct {
 // Tail is one call of Tail: it builds batches from pages of rows.
 type Tail struct {
 	After eventlog.Position
-	Limit int  // number of records
-	Past  Past // when the call began
+	Limit int           // number of records
+	Past  logstate.Past // when the call began
 
 	Next int64 // first seq of the next page; 0: the first record after position After
 

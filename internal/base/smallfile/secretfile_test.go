@@ -1,4 +1,4 @@
-package secretfile
+package smallfile
 
 import (
 	"os"
@@ -15,7 +15,7 @@ func TestRead(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Read(path); got != want || err != nil {
+		if got, err := ReadSecret(path); got != want || err != nil {
 			t.Errorf("%q is read as %q, %v; want %q", content, got, err, want)
 		}
 	}

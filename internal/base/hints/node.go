@@ -1,9 +1,4 @@
-// Package runbook words the advice for the operator of a cluster node, so that the replicated log and
-// its transport name no flag, command or manual page.
-//
-// They attach the advice themselves, because their errors are also logged, sent to other nodes and
-// stored in raft/retired, where no caller could add it.
-package runbook
+package hints
 
 import (
 	"fmt"

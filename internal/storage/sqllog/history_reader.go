@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"
@@ -11,22 +11,22 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 )
 
-// History reads the history of a database, which a table there keeps for all servers. The reads of a question share
-// a connection: see sharedConn. Package sqllog changes the history.
+// HistoryReader reads the history of a database, which a table there keeps for all servers. The reads of a question share
+// a connection: see sharedConn. history.go changes the history.
 //
 // Segments belong to the name of the data, which each import changes.
-type History struct {
+type HistoryReader struct {
 	// Open returns a pool without connections. With standby, a server that only reads is
 	// good enough.
 	Open func(standby bool) (*sql.DB, error)
 
-	SQL HistorySQL
+	SQL HistoryReadSQL
 
 	reader sharedConn
 }
 
-// HistorySQL are the statements of a History.
-type HistorySQL struct {
+// HistoryReadSQL are the statements of a History.
+type HistoryReadSQL struct {
 	Exists string // 1 if there is the table, else 0
 	List   string // the names and sizes
 	Get    string // what is in a name
@@ -47,7 +47,7 @@ type HistorySQL struct {
 // lockTimeout is how long a server waits while another one keeps what a compaction frees.
 const lockTimeout = time.Minute
 
-func (h *History) with(standby bool, fn func(*sql.DB) error) error {
+func (h *HistoryReader) with(standby bool, fn func(*sql.DB) error) error {
 	db, err := h.Open(standby)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (h *History) with(standby bool, fn func(*sql.DB) error) error {
 }
 
 // read is with for a call that changes nothing.
-func (h *History) read(ctx context.Context, fn func(*timedConn) error) error {
+func (h *HistoryReader) read(ctx context.Context, fn func(*timedConn) error) error {
 	err := h.withReader(fn)
 	if err == nil || errors.Is(err, archive.ErrDropped) || ctx.Err() != nil {
 		return err
@@ -67,14 +67,14 @@ func (h *History) read(ctx context.Context, fn func(*timedConn) error) error {
 	return err
 }
 
-func (h *History) exists(ctx context.Context, db *sql.DB) (is bool, err error) {
+func (h *HistoryReader) exists(ctx context.Context, db *sql.DB) (is bool, err error) {
 	var n int
 	err = db.QueryRowContext(ctx, h.SQL.Exists).Scan(&n)
 	return n > 0, err
 }
 
 // List implements archive.Blobs.
-func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) {
+func (h *HistoryReader) List(ctx context.Context) (sizes map[string]int64, err error) {
 	err = h.read(ctx, func(db *timedConn) (err error) {
 		sizes = make(map[string]int64)
 		if !db.hasTable {
@@ -101,7 +101,7 @@ func (h *History) List(ctx context.Context) (sizes map[string]int64, err error) 
 }
 
 // Get implements archive.Blobs.
-func (h *History) Get(ctx context.Context, name string) (data []byte, err error) {
+func (h *HistoryReader) Get(ctx context.Context, name string) (data []byte, err error) {
 	err = h.read(ctx, func(db *timedConn) error {
 		err := db.QueryRowContext(ctx, h.SQL.Get, name).Scan(&data)
 		if errors.Is(err, sql.ErrNoRows) {
@@ -113,7 +113,7 @@ func (h *History) Get(ctx context.Context, name string) (data []byte, err error)
 }
 
 // Revision returns the newest revision that any server has written, or may have without SQL.Head.
-func (h *History) Revision(ctx context.Context) (revision int64, err error) {
+func (h *HistoryReader) Revision(ctx context.Context) (revision int64, err error) {
 	if h.SQL.Head == "" {
 		return math.MaxInt64, nil
 	}
@@ -122,11 +122,11 @@ func (h *History) Revision(ctx context.Context) (revision int64, err error) {
 }
 
 // Scarce implements archive.Blobs: the space of the database is not known.
-func (*History) Scarce() bool { return false }
+func (*HistoryReader) Scarce() bool { return false }
 
 // Lock implements archive.Blobs. Where the database has no such lock, servers may keep the
 // same twice.
-func (h *History) Lock(ctx context.Context) (unlock func()) {
+func (h *HistoryReader) Lock(ctx context.Context) (unlock func()) {
 	h.reader.take().close() // a writer must not list a former primary
 	db, err := h.Open(false)
 	if err != nil {
@@ -155,7 +155,7 @@ func (h *History) Lock(ctx context.Context) (unlock func()) {
 }
 
 // beginLocked returns a transaction that outlives ctx. It has the lock unless ctx or a statement fails.
-func (h *History) beginLocked(ctx context.Context, db *sql.DB) (*sql.Tx, error) {
+func (h *HistoryReader) beginLocked(ctx context.Context, db *sql.DB) (*sql.Tx, error) {
 	for {
 		tx, err := db.BeginTx(context.WithoutCancel(ctx), nil)
 		if err != nil {

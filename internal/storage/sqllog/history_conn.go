@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"
@@ -75,7 +75,7 @@ func (c *timedConn) close() {
 }
 
 // withReader repeats fn on a new connection if it fails on the idle one, which the database may have closed.
-func (h *History) withReader(fn func(*timedConn) error) error {
+func (h *HistoryReader) withReader(fn func(*timedConn) error) error {
 	if c := h.reader.take(); c != nil && h.reader.use(c, fn) == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (h *History) withReader(fn func(*timedConn) error) error {
 }
 
 // OpenSlices returns a function that reads parts of blobs. After an error, the caller tries Get. It calls done at the end.
-func (h *History) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
+func (h *HistoryReader) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
 	return func(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
 		err = h.withReader(func(c *timedConn) error {
 			return c.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
@@ -97,7 +97,7 @@ func (h *History) OpenSlices() (read func(ctx context.Context, name string, offs
 }
 
 // Fetch reads parts of blobs in one statement, for keelson's own queries. A part that it cannot read is nil.
-func (h *History) Fetch(ctx context.Context, extents []pack.Extent) [][]byte {
+func (h *HistoryReader) Fetch(ctx context.Context, extents []pack.Extent) [][]byte {
 	parts := make([][]byte, len(extents))
 	if h.SQL.Slices == "" {
 		return parts

@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"bytes"
@@ -7,30 +7,22 @@ import (
 	"errors"
 
 	"github.com/keelson-io/keelson/internal/storage/check"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
-// Counters are the data beside the records: the head, and what compaction has deleted.
-type Counters struct {
-	Position, Seq, Revision int64
-	Batch                   []byte
-	Epoch, Guard            int64
-	Appended                int64 // bytes
-	Floor, Deleted, Freed   int64
-}
-
-// Inspector reads a database that may be damaged.
-type Inspector interface {
+// rowSource reads a database that may be damaged.
+type rowSource interface {
 	check.Source
 
 	// Counters is sql.ErrNoRows if some are missing.
-	Counters(ctx context.Context) (Counters, error)
+	Counters(ctx context.Context) (logstate.Counters, error)
 
 	// Newest returns the seq of the last row; 0 if there is none.
 	Newest(ctx context.Context) (int64, error)
 }
 
-// Check looks for damage. Each row counts overhead bytes in addition to its content.
-func Check(ctx context.Context, c *check.Checker, in Inspector, overhead int64) error {
+// checkRows looks for damage. Each row counts overhead bytes in addition to its content.
+func checkRows(ctx context.Context, c *check.Checker, in rowSource, overhead int64) error {
 	c.Shared = true
 	head, err := in.Counters(ctx)
 	switch {
@@ -49,12 +41,12 @@ func Check(ctx context.Context, c *check.Checker, in Inspector, overhead int64) 
 	if err != nil {
 		return err
 	}
-	head.check(c, &rows, overhead)
+	checkCounters(c, &head, &rows, overhead)
 	return nil
 }
 
-// check compares the row that every Append changes with the records.
-func (h *Counters) check(c *check.Checker, rows *check.Rows, overhead int64) {
+// checkCounters compares the row that every Append changes with the records.
+func checkCounters(c *check.Checker, h *logstate.Counters, rows *check.Rows, overhead int64) {
 	const place = "head"
 	if h.Seq > h.Floor && (rows.Seq != h.Seq || int64(rows.Position) != h.Position) {
 		c.Found(check.KindCounters, place, "the newest record is %d at position %d, but the head names record %d at position %d", rows.Seq, rows.Position, h.Seq, h.Position)

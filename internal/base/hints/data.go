@@ -1,5 +1,6 @@
-// Package hints words the advice about stored data, so that the drivers and the layers below them name no
-// flag, command or manual page. They attach it themselves, because much of it goes straight to the log.
+// Package hints words the advice about stored data and cluster nodes, so that Raft, the drivers and the layers below them name no
+// flag, command or manual page. They attach it themselves, because their errors are also logged, sent to other nodes and stored in
+// raft/retired, where no caller could add it.
 package hints
 
 import (

@@ -1,5 +1,4 @@
-// Package memsource is a snapshot.Source in memory.
-package memsource
+package snapshottest
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"

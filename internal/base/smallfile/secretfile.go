@@ -1,5 +1,4 @@
-// Package secretfile reads a password from a file, as editors and shells save it.
-package secretfile
+package smallfile
 
 import (
 	"os"
@@ -7,15 +6,13 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
-
-	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
-// Read returns the text of a file without its byte order mark, the line break at its end,
+// ReadSecret returns the text of a file without its byte order mark, the line break at its end,
 // and blank lines after that. UTF-16, which PowerShell writes, is converted. Spaces in the
 // password's own line are part of the password.
-func Read(path string) (string, error) {
-	content, err := smallfile.Read(path, smallfile.MaxText)
+func ReadSecret(path string) (string, error) {
+	content, err := Read(path, MaxText)
 	if err != nil {
 		return "", err
 	}
@@ -30,9 +27,9 @@ func Read(path string) (string, error) {
 	return text, nil
 }
 
-// Trim removes what pasting or an editor adds to a key: byte order marks, and spaces around the text
+// TrimSecret removes what pasting or an editor adds to a key: byte order marks, and spaces around the text
 // and around each of its lines.
-func Trim(text string) string {
+func TrimSecret(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\ufeff", ""), "\n")
 	for i, line := range lines {
 		lines[i] = strings.TrimSpace(line)

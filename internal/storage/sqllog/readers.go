@@ -1,9 +1,11 @@
-package sharedlog
+package sqllog
 
 import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
 // Each instance stores in the database how far it has read. Compact deletes nothing that
@@ -12,7 +14,6 @@ import (
 // instance comes back and records are missing, its store fails and is loaded again.
 const (
 	ReportInterval     = 2 * time.Second
-	ReaderTerm         = 15 * time.Second
 	readerPollInterval = 50 * time.Millisecond
 )
 
@@ -37,7 +38,7 @@ func (l *Life) KeepReporting(now <-chan struct{}, report, leave func()) {
 func (l *Life) WaitForReaders(ctx context.Context, seq int64, behind func(ctx context.Context, patient bool) (int64, error), ask func()) error {
 	start := time.Now()
 	for first := true; ; first = false {
-		read, err := behind(ctx, time.Since(start) < ReaderTerm)
+		read, err := behind(ctx, time.Since(start) < logstate.ReaderTerm)
 		if err != nil || read >= seq {
 			return err
 		}

@@ -1,10 +1,13 @@
-package sharedlog
+package sqllog
 
-import "github.com/keelson-io/keelson/internal/eventlog"
+import (
+	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
+)
 
 // Loader checks that the records of a Load are complete and in order.
 type Loader struct {
-	Head Place
+	Head logstate.Place
 	eventlog.Loading
 }
 
