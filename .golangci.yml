@@ -35,8 +35,9 @@ linters:
             - "${base-path}/{pkg,internal}/**"
             - "!$test"
             - "!${base-path}/pkg/server/**" # maps keelson's errors to codes
-            - "!${base-path}/{internal/net/gateway,internal/cluster/forward,internal/cluster,internal/cluster/raftpeer}/**" # reject requests themselves
-            - "!${base-path}/{internal/history/past,internal/snapshot/remote,internal/migrate/tenant,internal/cli,internal/kube/query,internal/health,internal/cluster/backfill,internal/purge/ledger,internal/history/historypb}/**" # clients, and generated code
+            - "!${base-path}/internal/{net/gateway,cluster/forward,cluster/raftpeer}/**" # reject requests themselves
+            - "!${base-path}/internal/cluster/*.go"
+            - "!${base-path}/internal/{history/past,snapshot/remote,migrate/tenant,cli,kube/query,health,cluster/backfill,purge/ledger,history/historypb}/**" # clients, and generated code
           deny:
             - pkg: google.golang.org/grpc/codes
               desc: return a sentinel error, and map it in pkg/server/errors.go

@@ -8,7 +8,7 @@ path = $(if $(filter /%,$1),$1,$(ROOT)/$1)
 # Tools, and the programs that the tests build, are stored here.
 export KEELSON_CACHE ?= $(HOME)/.cache/keelson
 
-# Every build omits gRPC's debug pages, which keelson does not serve: see "Size of the program" in ARCHITECTURE.md.
+# Every build omits gRPC's debug pages, which keelson does not serve: see test/packages/size.md.
 TAGS := -tags=grpcnotrace
 
 # Tests, linters and tools are compiled as make build compiles, so they share its packages.

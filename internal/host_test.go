@@ -15,7 +15,7 @@ func TestOneWayToTheMachine(t *testing.T) {
 		`new\(net\.(Dialer|ListenConfig)\)|&net\.(Dialer|ListenConfig)\b|"os/signal"`)
 	exempt := regexp.MustCompile(`test/|/testaid/|/demo/|_test.go|base/system/` +
 		`|internal/cli/root/cmd.go` + // Execute takes the signals
-		`|pkg/drivers/postgres/` + // databases are always reached from the real machine
+		`|pkg/drivers/postgres/|storage/libpq/` + // databases are always reached from the real machine
 		`|pkg/drivers/sqlite/lock.go|storage/repair/install.go` + // they name the real process that holds a file
 		`|internal/net/listen/selfsigned.go`) // the signature is released
 	for pkg := range pictured(t) {

@@ -6,6 +6,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,16 +17,11 @@ import (
 
 var aboveDrivers = regexp.MustCompile(`^(google.golang.org/grpc|go.etcd.io/raft|pkg/watch)`)
 
-// TestLayers: the picture in ARCHITECTURE.md names every package once, and imports point down in it.
+// TestLayers: the picture in ARCHITECTURE.md gives every package a layer, and imports point down in it.
 func TestLayers(t *testing.T) {
 	t.Chdir("..")
 	depth := pictured(t)
 	imports := packages(t)
-	for pkg := range depth {
-		if _, ok := imports[pkg]; !ok {
-			t.Errorf("ARCHITECTURE.md shows %s, which does not exist", pkg)
-		}
-	}
 	for pkg, paths := range imports {
 		if depth[pkg] == 0 {
 			t.Errorf("add %s to a layer in ARCHITECTURE.md", pkg)
@@ -48,7 +44,7 @@ func TestNoAdviceInLowLayers(t *testing.T) {
 	t.Chdir("..")
 	names := regexp.MustCompile(`--[a-z]{3}|docs/|keelson (check|export|import|kine|member|repair|status|snapshot [a-z]+)\b`)
 	stored := regexp.MustCompile(`keelson repair was interrupted|keelson export brings it`) // the content of marker files
-	exempt := regexp.MustCompile(`test/|testaid/|_test.go|/remedy/|/runbook/|automatic/table.go` +
+	exempt := regexp.MustCompile(`test/|testaid/|_test.go|/hints/|automatic/table.go` +
 		`|driver/cluster.go|auth/jwt.go|agekey/agekey.go|memory/memory.go`) // these validate the settings that they name
 	depth := pictured(t)
 	for pkg := range depth {
@@ -63,7 +59,7 @@ func TestNoAdviceInLowLayers(t *testing.T) {
 			}
 			for node := range ast.Preorder(file) {
 				if text, ok := node.(*ast.BasicLit); ok && names.MatchString(text.Value) && !stored.MatchString(text.Value) {
-					t.Errorf("%s: set a code for the caller, or move this to package remedy or runbook: %s", name, text.Value)
+					t.Errorf("%s: set a code for the caller, or move this to package hints: %s", name, text.Value)
 				}
 			}
 		}
@@ -106,18 +102,30 @@ func pictured(t *testing.T) map[string]int {
 	}
 	_, picture, _ := strings.Cut(string(page), "┌─")
 	picture, _, _ = strings.Cut(picture, "└─")
-	names := regexp.MustCompile(`\b((?:pkg|internal)/[\w/]*)(?:\{([\w/,]+)\})?`) // pkg/a or pkg/{a,b}
-	depth := map[string]int{}
+	names := regexp.MustCompile(`\b((?:pkg|internal)/[\w/]*)(?:\{([\w/,]+)\})?(/?\.\.\.)?`) // pkg/a, pkg/{a,b} or pkg/{a,b}/...
+	patterns := map[string]int{}
 	for i, layer := range strings.Split(picture, "├─") {
 		for _, match := range names.FindAllStringSubmatch(layer, -1) {
 			for last := range strings.SplitSeq(match[2], ",") {
-				pkg := match[1] + last
-				if depth[pkg] != 0 {
-					t.Errorf("ARCHITECTURE.md shows %s twice", pkg)
+				pattern := match[1] + last + match[3]
+				if patterns[pattern] != 0 {
+					t.Errorf("ARCHITECTURE.md shows %s twice", pattern)
 				}
-				depth[pkg] = i + 1
+				patterns[pattern] = i + 1
 			}
 		}
+	}
+	depth, unused := map[string]int{}, maps.Clone(patterns)
+	for pkg := range packages(t) {
+		pattern := pkg
+		for dir := pkg; patterns[pattern] == 0 && dir != "."; dir = filepath.Dir(dir) {
+			pattern = dir + "/..."
+		}
+		depth[pkg] = patterns[pattern]
+		delete(unused, pattern)
+	}
+	for pattern := range unused {
+		t.Errorf("ARCHITECTURE.md shows %s, which matches no package", pattern)
 	}
 	return depth
 }
@@ -150,7 +158,7 @@ func packages(t *testing.T) map[string][]string {
 func TestOneModel(t *testing.T) {
 	t.Chdir("..")
 	field := regexp.MustCompile(`[".:](managedFields|ownerReferences)\b`)
-	exempt := regexp.MustCompile(`kube/model/|/kubemeta/|^pkg/object/|/testaid/|/demo/|_test.go`)
+	exempt := regexp.MustCompile(`kube/model/|/kubemeta/|kube/object/|/testaid/|/demo/|_test.go`)
 	for pkg := range pictured(t) {
 		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
 		for _, name := range slices.DeleteFunc(files, exempt.MatchString) {

@@ -8,8 +8,8 @@ import (
 
 type hostKey struct{}
 
-// WithHost returns a context in which commands run on h. The signature of cmd.Run is released, and cobra hands a
-// command nothing else. Below the commands, a Host is passed as an argument or an option.
+// WithHost returns a context in which commands run on h. Cobra hands a command nothing else.
+// Below the commands, a Host is passed as an argument or an option.
 func WithHost(ctx context.Context, h system.Host) context.Context {
 	return context.WithValue(ctx, hostKey{}, h)
 }

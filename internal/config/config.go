@@ -32,6 +32,11 @@
 // silently. Define a process-wide flag in this file and apply it in internal/cli/serve, so
 // that embedding keelson never alters the host program. The flags of subcommands are under
 // internal/cli.
+//
+// # Judging values
+//
+// values.go reads each kind of value, and leftovers.go finds the leftovers of templates. pkg/embed/judge.go adds the other warnings about
+// settings, and gives the same list to --check-config, the log and the status.
 package config
 
 import (

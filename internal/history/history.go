@@ -4,6 +4,18 @@
 //
 // Memory is bounded by a window, a page, and the index entries of the busiest key. A longer
 // answer takes several calls, so it holds nothing that a compaction would have to wait for.
+//
+// # The packages of the history
+//
+//	archive               keeps the versions that a compaction deletes
+//	segment, pack, delta  their stored forms
+//	historypb             the server's API for queries and purges
+//	past                  its client, which also reads backups, etcd and kine
+//
+// With --history-retention, internal/history/archive keeps the versions that the log is about to delete. It syncs them to segments first,
+// and later merges the segments into packs (internal/history/pack). internal/history answers queries from the indexes of the packs and the
+// log. etcd's services never see the history. Each node of a cluster writes its own history, and copies missing segments from another node
+// (internal/cluster/backfill).
 package history
 
 import (

@@ -13,6 +13,19 @@
 //
 // A lease ends only when the store says Revoked: until then it is listed, and
 // a renewal that comes too late waits for the verdict.
+//
+// Deadlines use the monotonic clock. A checkpoint has the ages of the leases that were not renewed (package deadlines). A renewal is
+// acknowledged once no checkpoint lists its lease, and the lessor has then confirmed its role. The renewals that wait on a stream share
+// both steps (pkg/server/keepalive.go).
+//
+// Older releases ignore checkpoints, so one counts only in the term after its own. A cluster uses the terms of Raft, each claim on a
+// shared database has a random one, and a single server keeps its term in a file that older releases delete.
+//
+// One lessor decides which leases have expired. It runs on the leader of a cluster, or on one instance of a shared database. That instance
+// stores its decisions in the database, so that they survive a takeover. Revokes go through the write queue. A concurrent put with the
+// lease is therefore either committed first and deleted by the revoke, or refused.
+//
+// Locks and elections are built from keys, leases and watches, and interoperate with etcd's clientv3/concurrency.
 package lease
 
 import (

@@ -6,6 +6,10 @@
 // A purge is written after a compaction, and servers mask its versions at once. Each server then rewrites the
 // affected packs, defragments, replaces its Raft log, and rewrites the copies that restores have set aside.
 // Every step can be repeated, and each start checks them again. Data that lacks a purge gets it through Renew.
+//
+// A purge is bound to the create revision of its key, so a mirror's copy has no effect. Package purger erases the purged versions on each
+// server. Package ledger keeps the purges beside the data and the backups. The purger's reapply gathers these records, and renews those
+// that the data lacks.
 package purge
 
 import (

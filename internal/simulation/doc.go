@@ -1,6 +1,6 @@
 // Package simulation tests the code that joins, retires, restores and recovers servers. It has only tests.
 //
-// Whole keelson processes run in one testing/synctest bubble, through cmd.Run: the service and the operator's commands, with
+// Whole keelson processes run in one testing/synctest bubble, through root.Run: the service and the operator's commands, with
 // SQLite, Raft, TLS and a bucket. Only the machines are simulated (system.Host), and the clock.
 //
 //	plan        a site and a list of incidents, from a seed         simulation_test.go

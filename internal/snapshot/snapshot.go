@@ -2,6 +2,13 @@
 // [Sink]. keelson's logs, files in etcd's format, a running etcd and kine's table are
 // sources, sinks or both; each is a package below this one. All combinations use the same
 // [Copy].
+//
+// Store.Export takes one state and reads its records from the log. Any mismatch between the two is damage. The index knows all sizes, so
+// the pages of etcd's file format can be numbered in advance, and the snapshot is streamed without a temporary file. Compactions continue
+// meanwhile, but their records stay in the log until the snapshot is done.
+//
+// Snapshots and all other large files are written through internal/base/paced, so that commits do not queue behind them. A test of the
+// source lists the exceptions. The nodes of a cluster make their scheduled snapshots one at a time (internal/cluster/snapshotlock).
 package snapshot
 
 import (

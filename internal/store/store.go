@@ -10,6 +10,16 @@
 //
 // One goroutine, the committer, makes new states. They are published in order, each once it is durable (flight.go). All
 // others read the newest published state without a lock.
+//
+// # Compaction
+//
+// A compaction is also a record. Once it is applied, reads of older revisions are refused. The store tracks versions as they become
+// obsolete (garbage.go), so a compaction does not have to search for them. They are removed from the index in small steps between batches,
+// and then from the log.
+//
+// After a crash, the removal runs again. To make that safe, a version is deleted before the tombstone that hides it, and a lease's grant
+// before its revoke. A shared database can take back any commit, so there each deletion and each change of the history is a step, which
+// cannot follow one that is gone (internal/storage/sqllog/step.go).
 package store
 
 import (

@@ -1,6 +1,8 @@
 // Package raftlog replicates the SQLite log over Raft: one log, of which
 // every node has a copy, that goes on while a majority of the nodes does.
 //
+// This package is not a stable API: see package embed.
+//
 //	Append ─▶ propose ─▶ raft loop ─┬─▶ append: WAL, fsync ─┐   (beside each other)
 //	   ▲                    ▲       └─▶ peers, who do so ───┤
 //	   │                    └── acknowledgements ◀──────────┘

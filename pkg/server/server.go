@@ -1,6 +1,8 @@
 // Package server implements etcd's v3 gRPC services and HTTP endpoints on a store, a
 // watch hub and a lessor.
 //
+// This package is not a stable API: see package embed.
+//
 //	gRPC ─ metrics ─ validation ─┬─ KV, Maintenance ──▶ Store
 //	                             ├─ Lease ───────────▶ Store, Lessor
 //	                             ├─ Watch ───────────▶ Hub

@@ -1,5 +1,7 @@
 // Package watch fans the log's events out to watchers.
 //
+// This package is not a stable API: see package embed.
+//
 // A [Hub] gets every change once, in order, from the store's committer
 // ([Hub.Publish]) and passes it to the watchers whose keys it touches. A
 // watcher belongs to a [Stream], the bounded queue of responses that one

@@ -44,32 +44,33 @@ func TestClocks(t *testing.T) {
 // Go's time.Now are compared by the monotonic clock, unless they were built from such
 // numbers.
 var wallClock = map[string]string{
-	"cluster/members.go:UnixNano":           "the id of a new member is to be another one than before",
-	"drivers/sqlite/lock.go:UTC":            "for people",
-	"drivers/sqlite/checkpoint.go:UnixNano": "an idle database is checkpointed a little earlier or later",
-	"drivers/sqlite/checkpoint.go:Unix":     "the same",
-	"drivers/sqlite/scan.go:Unix":           "a page of a scan is read ahead, or is not",
-	"embed/backend.go:UTC":                  "when the database lost writes, for people",
-	"embed/certificates.go:Unix":            "a metric says when a certificate expires, which is by the wall clock",
-	"embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
-	"cluster/restore.go:UnixMilli":          "when a backup was written, to find the newest; no deadline depends on it",
-	"embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
-	"raftlog/force.go:Unix":                 "when the revision was raised, for people",
-	"store/eval.go:Unix":                    "when a key was written, for people; when a login was, for servers that apply it late",
-	"store/intact.go:Unix":                  "the time at which a key was written, as the log has it; no deadline depends on it",
+	"internal/cluster/members.go:UnixNano":      "the id of a new member is to be another one than before",
+	"pkg/drivers/sqlite/lock.go:UTC":            "for people",
+	"pkg/drivers/sqlite/checkpoint.go:UnixNano": "an idle database is checkpointed a little earlier or later",
+	"pkg/drivers/sqlite/checkpoint.go:Unix":     "the same",
+	"pkg/drivers/sqlite/scan.go:Unix":           "a page of a scan is read ahead, or is not",
+	"pkg/embed/backend.go:UTC":                  "when the database lost writes, for people",
+	"pkg/embed/certificates.go:Unix":            "a metric says when a certificate expires, which is by the wall clock",
+	"pkg/embed/history.go:Unix":                 "an embedder's clock may stand at the epoch; ages use the monotonic clock",
+	"internal/cluster/restore.go:UnixMilli":     "when a backup was written, to find the newest; no deadline depends on it",
+	"pkg/embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
+	"pkg/raftlog/force.go:Unix":                 "when the revision was raised, for people",
+	"internal/store/eval.go:Unix":               "when a key was written, for people; when a login was, for servers that apply it late",
+	"internal/store/intact.go:Unix":             "the time at which a key was written, as the log has it; no deadline depends on it",
 
-	"../internal/purge/purger/purger.go:Local": "the type ledger.Local, which is no time",
-	"../internal/purge/purger/ledger.go:Local": "the same",
-	"../internal/purge/purger/ledger.go:Unix":  "whether data is older than a purge, by stored times; no deadline depends on it",
+	"internal/purge/purger/purger.go:Local": "the type ledger.Local, which is no time",
+	"internal/purge/purger/ledger.go:Local": "the same",
+	"internal/purge/purger/ledger.go:Unix":  "whether data is older than a purge, by stored times; no deadline depends on it",
 }
 
 // TestNoWallClock checks that the list is complete.
 func TestNoWallClock(t *testing.T) {
 	found := map[string]bool{}
-	root := filepath.Join("..", "..", "pkg")
+	root := filepath.Join("..", "..")
 	for _, dir := range []string{
-		"raftlog", "cluster", "forward", "embed", "lease", "store", "watch", "server", "eventlog", "cowtree", "drivers/sqlite", "writebehind",
-		"../internal/cluster/raftpeer", "../internal/purge/purger",
+		"pkg/raftlog", "pkg/embed", "pkg/watch", "pkg/server", "pkg/drivers/sqlite",
+		"internal/cluster", "internal/cluster/forward", "internal/cluster/raftpeer", "internal/lease", "internal/store",
+		"internal/eventlog", "internal/base/cowtree", "internal/storage/writebehind", "internal/purge/purger",
 	} {
 		files, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
 		if err != nil || len(files) == 0 {

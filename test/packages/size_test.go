@@ -36,7 +36,7 @@ func TestSize(t *testing.T) {
 	grep -m 1 ReflectMethod bin/reasons       # must print nothing, or the linker keeps all exported methods
 	go tool nm -size -sort size bin/symbols   # what is linked; bin/reasons says why
 
-See "Size of the program" in ARCHITECTURE.md. If the growth is needed, raise recordedSize, and give the reason in the commit message.`,
+See test/packages/size.md. If the growth is needed, raise recordedSize, and give the reason in the commit message.`,
 			program, info.Size(), budget)
 	}
 }

@@ -73,7 +73,7 @@ func (h Host) Path(wellKnown string) string { return h.OS().Root() + wellKnown }
 // Files returns the machine's file system.
 func (h Host) Files() fs.FS { return os.DirFS(h.Path("/")) }
 
-// Signals has the functions of package os/signal, which only cmd.Execute may use.
+// Signals has the functions of package os/signal, which only root.Execute may use.
 type Signals interface {
 	Notify(c chan<- os.Signal, signals ...os.Signal)
 	Stop(c chan<- os.Signal)

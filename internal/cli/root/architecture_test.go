@@ -13,7 +13,7 @@ import (
 // TestCommandTable: the table in ARCHITECTURE.md has a row for each command, and names only packages that exist.
 func TestCommandTable(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../ARCHITECTURE.md")
+	page, err := os.ReadFile("../../../ARCHITECTURE.md")
 	testaid.Must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## Commands\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -24,7 +24,7 @@ func TestCommandTable(t *testing.T) {
 			listed[name[1]] = true
 		}
 		for _, pkg := range quoted.FindAllStringSubmatch(row[2], -1) {
-			if files, err := filepath.Glob(filepath.Join("../..", pkg[1], "*.go")); err != nil || len(files) == 0 {
+			if files, err := filepath.Glob(filepath.Join("../../..", pkg[1], "*.go")); err != nil || len(files) == 0 {
 				t.Errorf("ARCHITECTURE.md names the package %s, which does not exist (%v)", pkg[1], err)
 			}
 		}

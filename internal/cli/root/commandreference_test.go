@@ -17,7 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
-const commandsPath = "../../docs/command-reference.md"
+const commandsPath = "../../../docs/command-reference.md"
 
 const commandsHead = `# Command reference
 

@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        v3.21.12
-// source: pkg/historypb/history.proto
+// source: internal/history/historypb/history.proto
 
 package historypb
 
@@ -93,11 +93,11 @@ func (x Query_Pick) String() string {
 }
 
 func (Query_Pick) Descriptor() protoreflect.EnumDescriptor {
-	return file_pkg_historypb_history_proto_enumTypes[0].Descriptor()
+	return file_internal_history_historypb_history_proto_enumTypes[0].Descriptor()
 }
 
 func (Query_Pick) Type() protoreflect.EnumType {
-	return &file_pkg_historypb_history_proto_enumTypes[0]
+	return &file_internal_history_historypb_history_proto_enumTypes[0]
 }
 
 func (x Query_Pick) Number() protoreflect.EnumNumber {
@@ -106,7 +106,7 @@ func (x Query_Pick) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Query_Pick.Descriptor instead.
 func (Query_Pick) EnumDescriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{1, 0}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{1, 0}
 }
 
 type VersionsRequest struct {
@@ -121,7 +121,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[0]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -133,7 +133,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[0]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -146,7 +146,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{0}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *VersionsRequest) GetRanges() []*Range {
@@ -195,7 +195,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +207,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[1]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +220,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{1}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Query) GetPick() Query_Pick {
@@ -311,7 +311,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[2]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -323,7 +323,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[2]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -336,7 +336,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{2}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Range) GetKey() []byte {
@@ -369,7 +369,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[3]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +381,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[3]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +394,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{3}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *VersionsResponse) GetRevisions() *Revisions {
@@ -441,7 +441,7 @@ type Tally struct {
 
 func (x *Tally) Reset() {
 	*x = Tally{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +453,7 @@ func (x *Tally) String() string {
 func (*Tally) ProtoMessage() {}
 
 func (x *Tally) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[4]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +466,7 @@ func (x *Tally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tally.ProtoReflect.Descriptor instead.
 func (*Tally) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{4}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Tally) GetKey() []byte {
@@ -528,7 +528,7 @@ type Revisions struct {
 
 func (x *Revisions) Reset() {
 	*x = Revisions{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[5]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -540,7 +540,7 @@ func (x *Revisions) String() string {
 func (*Revisions) ProtoMessage() {}
 
 func (x *Revisions) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[5]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -553,7 +553,7 @@ func (x *Revisions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revisions.ProtoReflect.Descriptor instead.
 func (*Revisions) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{5}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Revisions) GetCurrent() int64 {
@@ -626,7 +626,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[6]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -638,7 +638,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[6]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -651,7 +651,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{6}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Version) GetKey() []byte {
@@ -789,7 +789,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_pkg_historypb_history_proto_msgTypes[7]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +801,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_history_proto_msgTypes[7]
+	mi := &file_internal_history_historypb_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +814,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_history_proto_rawDescGZIP(), []int{7}
+	return file_internal_history_historypb_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Gap) GetAfter() int64 {
@@ -845,11 +845,11 @@ func (x *Gap) GetEnded() int64 {
 	return 0
 }
 
-var File_pkg_historypb_history_proto protoreflect.FileDescriptor
+var File_internal_history_historypb_history_proto protoreflect.FileDescriptor
 
-const file_pkg_historypb_history_proto_rawDesc = "" +
+const file_internal_history_historypb_history_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpkg/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
+	"(internal/history/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
 	"\x0fVersionsRequest\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\x12/\n" +
 	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xc6\x03\n" +
@@ -929,23 +929,23 @@ const file_pkg_historypb_history_proto_rawDesc = "" +
 	"\x05began\x18\x03 \x01(\x03R\x05began\x12\x14\n" +
 	"\x05ended\x18\x04 \x01(\x03R\x05ended2b\n" +
 	"\aHistory\x12W\n" +
-	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"
+	"\bVersions\x12#.keelson.history.v1.VersionsRequest\x1a$.keelson.history.v1.VersionsResponse0\x01B:Z8github.com/keelson-io/keelson/internal/history/historypbb\x06proto3"
 
 var (
-	file_pkg_historypb_history_proto_rawDescOnce sync.Once
-	file_pkg_historypb_history_proto_rawDescData []byte
+	file_internal_history_historypb_history_proto_rawDescOnce sync.Once
+	file_internal_history_historypb_history_proto_rawDescData []byte
 )
 
-func file_pkg_historypb_history_proto_rawDescGZIP() []byte {
-	file_pkg_historypb_history_proto_rawDescOnce.Do(func() {
-		file_pkg_historypb_history_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_pkg_historypb_history_proto_rawDesc), len(file_pkg_historypb_history_proto_rawDesc)))
+func file_internal_history_historypb_history_proto_rawDescGZIP() []byte {
+	file_internal_history_historypb_history_proto_rawDescOnce.Do(func() {
+		file_internal_history_historypb_history_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_internal_history_historypb_history_proto_rawDesc), len(file_internal_history_historypb_history_proto_rawDesc)))
 	})
-	return file_pkg_historypb_history_proto_rawDescData
+	return file_internal_history_historypb_history_proto_rawDescData
 }
 
-var file_pkg_historypb_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pkg_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
-var file_pkg_historypb_history_proto_goTypes = []any{
+var file_internal_history_historypb_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_internal_history_historypb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_internal_history_historypb_history_proto_goTypes = []any{
 	(Query_Pick)(0),          // 0: keelson.history.v1.Query.Pick
 	(*VersionsRequest)(nil),  // 1: keelson.history.v1.VersionsRequest
 	(*Query)(nil),            // 2: keelson.history.v1.Query
@@ -956,7 +956,7 @@ var file_pkg_historypb_history_proto_goTypes = []any{
 	(*Version)(nil),          // 7: keelson.history.v1.Version
 	(*Gap)(nil),              // 8: keelson.history.v1.Gap
 }
-var file_pkg_historypb_history_proto_depIdxs = []int32{
+var file_internal_history_historypb_history_proto_depIdxs = []int32{
 	3, // 0: keelson.history.v1.VersionsRequest.ranges:type_name -> keelson.history.v1.Range
 	2, // 1: keelson.history.v1.VersionsRequest.query:type_name -> keelson.history.v1.Query
 	0, // 2: keelson.history.v1.Query.pick:type_name -> keelson.history.v1.Query.Pick
@@ -973,28 +973,28 @@ var file_pkg_historypb_history_proto_depIdxs = []int32{
 	0, // [0:7] is the sub-list for field type_name
 }
 
-func init() { file_pkg_historypb_history_proto_init() }
-func file_pkg_historypb_history_proto_init() {
-	if File_pkg_historypb_history_proto != nil {
+func init() { file_internal_history_historypb_history_proto_init() }
+func file_internal_history_historypb_history_proto_init() {
+	if File_internal_history_historypb_history_proto != nil {
 		return
 	}
-	file_pkg_historypb_history_proto_msgTypes[6].OneofWrappers = []any{}
+	file_internal_history_historypb_history_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pkg_historypb_history_proto_rawDesc), len(file_pkg_historypb_history_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_history_historypb_history_proto_rawDesc), len(file_internal_history_historypb_history_proto_rawDesc)),
 			NumEnums:      1,
 			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_pkg_historypb_history_proto_goTypes,
-		DependencyIndexes: file_pkg_historypb_history_proto_depIdxs,
-		EnumInfos:         file_pkg_historypb_history_proto_enumTypes,
-		MessageInfos:      file_pkg_historypb_history_proto_msgTypes,
+		GoTypes:           file_internal_history_historypb_history_proto_goTypes,
+		DependencyIndexes: file_internal_history_historypb_history_proto_depIdxs,
+		EnumInfos:         file_internal_history_historypb_history_proto_enumTypes,
+		MessageInfos:      file_internal_history_historypb_history_proto_msgTypes,
 	}.Build()
-	File_pkg_historypb_history_proto = out.File
-	file_pkg_historypb_history_proto_goTypes = nil
-	file_pkg_historypb_history_proto_depIdxs = nil
+	File_internal_history_historypb_history_proto = out.File
+	file_internal_history_historypb_history_proto_goTypes = nil
+	file_internal_history_historypb_history_proto_depIdxs = nil
 }

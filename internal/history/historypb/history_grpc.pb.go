@@ -2,7 +2,7 @@
 // versions:
 // - protoc-gen-go-grpc v1.6.0
 // - protoc             v3.21.12
-// source: pkg/historypb/history.proto
+// source: internal/history/historypb/history.proto
 
 package historypb
 
@@ -128,5 +128,5 @@ var History_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 	},
-	Metadata: "pkg/historypb/history.proto",
+	Metadata: "internal/history/historypb/history.proto",
 }

@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        v3.21.12
-// source: pkg/historypb/purge.proto
+// source: internal/history/historypb/purge.proto
 
 package historypb
 
@@ -30,7 +30,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_pkg_historypb_purge_proto_msgTypes[0]
+	mi := &file_internal_history_historypb_purge_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -42,7 +42,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_purge_proto_msgTypes[0]
+	mi := &file_internal_history_historypb_purge_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -55,7 +55,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_purge_proto_rawDescGZIP(), []int{0}
+	return file_internal_history_historypb_purge_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *PurgeRequest) GetRanges() []*Range {
@@ -75,7 +75,7 @@ type PurgeResponse struct {
 
 func (x *PurgeResponse) Reset() {
 	*x = PurgeResponse{}
-	mi := &file_pkg_historypb_purge_proto_msgTypes[1]
+	mi := &file_internal_history_historypb_purge_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -87,7 +87,7 @@ func (x *PurgeResponse) String() string {
 func (*PurgeResponse) ProtoMessage() {}
 
 func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pkg_historypb_purge_proto_msgTypes[1]
+	mi := &file_internal_history_historypb_purge_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -100,7 +100,7 @@ func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
 func (*PurgeResponse) Descriptor() ([]byte, []int) {
-	return file_pkg_historypb_purge_proto_rawDescGZIP(), []int{1}
+	return file_internal_history_historypb_purge_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *PurgeResponse) GetRevision() int64 {
@@ -110,37 +110,37 @@ func (x *PurgeResponse) GetRevision() int64 {
 	return 0
 }
 
-var File_pkg_historypb_purge_proto protoreflect.FileDescriptor
+var File_internal_history_historypb_purge_proto protoreflect.FileDescriptor
 
-const file_pkg_historypb_purge_proto_rawDesc = "" +
+const file_internal_history_historypb_purge_proto_rawDesc = "" +
 	"\n" +
-	"\x19pkg/historypb/purge.proto\x12\x12keelson.history.v1\x1a\x1bpkg/historypb/history.proto\"A\n" +
+	"&internal/history/historypb/purge.proto\x12\x12keelson.history.v1\x1a(internal/history/historypb/history.proto\"A\n" +
 	"\fPurgeRequest\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\"+\n" +
 	"\rPurgeResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision2U\n" +
 	"\x05Purge\x12L\n" +
-	"\x05Purge\x12 .keelson.history.v1.PurgeRequest\x1a!.keelson.history.v1.PurgeResponseB-Z+github.com/keelson-io/keelson/pkg/historypbb\x06proto3"
+	"\x05Purge\x12 .keelson.history.v1.PurgeRequest\x1a!.keelson.history.v1.PurgeResponseB:Z8github.com/keelson-io/keelson/internal/history/historypbb\x06proto3"
 
 var (
-	file_pkg_historypb_purge_proto_rawDescOnce sync.Once
-	file_pkg_historypb_purge_proto_rawDescData []byte
+	file_internal_history_historypb_purge_proto_rawDescOnce sync.Once
+	file_internal_history_historypb_purge_proto_rawDescData []byte
 )
 
-func file_pkg_historypb_purge_proto_rawDescGZIP() []byte {
-	file_pkg_historypb_purge_proto_rawDescOnce.Do(func() {
-		file_pkg_historypb_purge_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_pkg_historypb_purge_proto_rawDesc), len(file_pkg_historypb_purge_proto_rawDesc)))
+func file_internal_history_historypb_purge_proto_rawDescGZIP() []byte {
+	file_internal_history_historypb_purge_proto_rawDescOnce.Do(func() {
+		file_internal_history_historypb_purge_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_internal_history_historypb_purge_proto_rawDesc), len(file_internal_history_historypb_purge_proto_rawDesc)))
 	})
-	return file_pkg_historypb_purge_proto_rawDescData
+	return file_internal_history_historypb_purge_proto_rawDescData
 }
 
-var file_pkg_historypb_purge_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_pkg_historypb_purge_proto_goTypes = []any{
+var file_internal_history_historypb_purge_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_internal_history_historypb_purge_proto_goTypes = []any{
 	(*PurgeRequest)(nil),  // 0: keelson.history.v1.PurgeRequest
 	(*PurgeResponse)(nil), // 1: keelson.history.v1.PurgeResponse
 	(*Range)(nil),         // 2: keelson.history.v1.Range
 }
-var file_pkg_historypb_purge_proto_depIdxs = []int32{
+var file_internal_history_historypb_purge_proto_depIdxs = []int32{
 	2, // 0: keelson.history.v1.PurgeRequest.ranges:type_name -> keelson.history.v1.Range
 	0, // 1: keelson.history.v1.Purge.Purge:input_type -> keelson.history.v1.PurgeRequest
 	1, // 2: keelson.history.v1.Purge.Purge:output_type -> keelson.history.v1.PurgeResponse
@@ -151,27 +151,27 @@ var file_pkg_historypb_purge_proto_depIdxs = []int32{
 	0, // [0:1] is the sub-list for field type_name
 }
 
-func init() { file_pkg_historypb_purge_proto_init() }
-func file_pkg_historypb_purge_proto_init() {
-	if File_pkg_historypb_purge_proto != nil {
+func init() { file_internal_history_historypb_purge_proto_init() }
+func file_internal_history_historypb_purge_proto_init() {
+	if File_internal_history_historypb_purge_proto != nil {
 		return
 	}
-	file_pkg_historypb_history_proto_init()
+	file_internal_history_historypb_history_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pkg_historypb_purge_proto_rawDesc), len(file_pkg_historypb_purge_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_history_historypb_purge_proto_rawDesc), len(file_internal_history_historypb_purge_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
-		GoTypes:           file_pkg_historypb_purge_proto_goTypes,
-		DependencyIndexes: file_pkg_historypb_purge_proto_depIdxs,
-		MessageInfos:      file_pkg_historypb_purge_proto_msgTypes,
+		GoTypes:           file_internal_history_historypb_purge_proto_goTypes,
+		DependencyIndexes: file_internal_history_historypb_purge_proto_depIdxs,
+		MessageInfos:      file_internal_history_historypb_purge_proto_msgTypes,
 	}.Build()
-	File_pkg_historypb_purge_proto = out.File
-	file_pkg_historypb_purge_proto_goTypes = nil
-	file_pkg_historypb_purge_proto_depIdxs = nil
+	File_internal_history_historypb_purge_proto = out.File
+	file_internal_history_historypb_purge_proto_goTypes = nil
+	file_internal_history_historypb_purge_proto_depIdxs = nil
 }

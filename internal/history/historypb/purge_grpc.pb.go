@@ -2,7 +2,7 @@
 // versions:
 // - protoc-gen-go-grpc v1.6.0
 // - protoc             v3.21.12
-// source: pkg/historypb/purge.proto
+// source: internal/history/historypb/purge.proto
 
 package historypb
 
@@ -125,5 +125,5 @@ var Purge_ServiceDesc = grpc.ServiceDesc{
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
-	Metadata: "pkg/historypb/purge.proto",
+	Metadata: "internal/history/historypb/purge.proto",
 }

@@ -68,17 +68,21 @@ func TestPlaceNamesOneFlag(t *testing.T) {
 // TestNobodyElseNamesThem: the server and the commands reach datastores only through this
 // package. A new datastore therefore needs only its package and its line here.
 func TestNobodyElseNamesThem(t *testing.T) {
-	const pkg = "github.com/keelson-io/keelson/pkg/"
-	for _, user := range []string{"embed", "cmd", "config", "server", "store", "check", "backup", "snapshot", "snapshot/datalog",
-		"../internal/cli", "../internal/cli/inspect", "../internal/cli/modify", "../internal/cli/serve", "../internal/cli/transfer",
-		"../internal/cli/backup", "../internal/cli/copying"} {
-		p, err := build.ImportDir(filepath.Join("..", user), 0)
+	const module = "github.com/keelson-io/keelson/"
+	for _, user := range []string{
+		"pkg/embed", "pkg/server", "internal/config", "internal/store", "internal/storage/check", "internal/backup/scheduled",
+		"internal/snapshot", "internal/snapshot/datalog", "internal/cli", "internal/cli/root", "internal/cli/inspect",
+		"internal/cli/modify", "internal/cli/serve", "internal/cli/transfer", "internal/cli/backup", "internal/cli/copying",
+	} {
+		p, err := build.ImportDir(filepath.Join("../../..", user), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, path := range p.Imports {
-			name := strings.TrimPrefix(path, pkg)
-			if strings.HasPrefix(name, "drivers/") || slices.Contains([]string{"datadir", "cluster", "raftlog"}, name) {
+			name := strings.TrimPrefix(path, module)
+			isDatastore := strings.HasPrefix(name, "pkg/drivers/") || slices.Contains([]string{"internal/storage/datadir", "pkg/raftlog"}, name)
+			isNode := name == "internal/cluster" && user != "pkg/embed" // a server does more as a node
+			if isDatastore || isNode {
 				t.Errorf("%s imports %s", user, name)
 			}
 		}

@@ -25,7 +25,7 @@ type HistoryReader struct {
 	reader sharedConn
 }
 
-// HistoryReadSQL are the statements of a History.
+// HistoryReadSQL are the statements of a HistoryReader.
 type HistoryReadSQL struct {
 	Exists string // 1 if there is the table, else 0
 	List   string // the names and sizes

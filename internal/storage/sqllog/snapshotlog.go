@@ -13,7 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
-// ErrReadOnly: a ReadOnly does not do that.
+// ErrReadOnly: a SnapshotLog does not do that.
 var ErrReadOnly = errors.New("log: opened read-only")
 
 // SnapshotLog is a log as it was when it was opened, beside instances that run: to be loaded
@@ -40,7 +40,7 @@ type Snapshot interface {
 }
 
 // newLogSource returns the data of r. The source owns r: its Close closes r, and so does an
-// error of NewSource.
+// error of newLogSource.
 func newLogSource(ctx context.Context, r *SnapshotLog, logger *logrus.Entry) (snapshot.Source, error) {
 	used := r.Reads.InUse(ctx)
 	src, err := datalog.NewSource(ctx, r, logger)

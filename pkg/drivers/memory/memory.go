@@ -1,6 +1,8 @@
 // Package memory is a datastore that keeps nothing: for the tests and the CI of programs
 // that need an etcd for a moment. It is the smallest datastore, and so the example for a
 // new one.
+//
+// This package is not a stable API: see package embed.
 package memory
 
 import (

@@ -3,6 +3,8 @@
 // package has what is specific to MySQL. Table names start with keelson_, and the head is
 // row 0 of keelson_log.
 //
+// This package is not a stable API: see package embed.
+//
 // # Append
 //
 // One INSERT compares and appends. Its first row collides with the head, and so becomes an

@@ -2,6 +2,8 @@
 // instances share (pgx, with its own pool). Package internal/storage/sqllog has the algorithm and
 // describes the tables; this package has what is specific to PostgreSQL.
 //
+// This package is not a stable API: see package embed.
+//
 // # Append
 //
 // In READ COMMITTED, an appender that had to wait for the head row reads it again and finds

@@ -1,6 +1,8 @@
 // Package sqlite keeps a log in one SQLite file (modernc.org/sqlite, no cgo). It is the
 // datastore of a single server, and the state machine under the Raft log.
 //
+// This package is not a stable API: see package embed.
+//
 //	keelson.db          the database: table log, one row for each record
 //	keelson.db-wal      SQLite's write-ahead log; part of the database
 //	keelson.db-shm      the index of the WAL; rebuilt if it is missing

@@ -37,4 +37,4 @@ require (
 	sigs.k8s.io/yaml v1.6.0 // indirect
 )
 
-replace github.com/keelson-io/keelson => ../../..
+replace github.com/keelson-io/keelson => ../../../..
