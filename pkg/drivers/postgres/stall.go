@@ -46,14 +46,30 @@ func (c conn) checkStall(ctx context.Context, steps []step) error {
 	if dropped == nil || !c.l.set.proxied.Load() || !slices.ContainsFunc(steps, func(s step) bool { return mayWait.MatchString(s.sql) }) {
 		return nil
 	}
-	stalled, err := c.isStalled(ctx, time.Since(*dropped))
+	err := c.refuseIfStalled(ctx, time.Since(*dropped))
+	if err == nil {
+		c.l.dropped.CompareAndSwap(dropped, nil)
+	}
+	return err
+}
+
+// checkCommits precedes a step. If another commit has waited for longer than a call may take, the step would only keep one of the
+// pooler's connections from reads.
+func (c conn) checkCommits(ctx context.Context) error {
+	if !c.l.set.proxied.Load() {
+		return nil
+	}
+	return c.refuseIfStalled(ctx, c.l.core.Timeout)
+}
+
+func (c conn) refuseIfStalled(ctx context.Context, age time.Duration) error {
+	stalled, err := c.isStalled(ctx, age)
 	switch {
 	case stalled:
 		return advice.Tag(errStalled, errNotSent)
 	case err != nil && (serverError(err) == nil || isTransient(err)): // otherwise the role may not look, which must not stop its writes
 		return advice.Tag(err, errNotSent)
 	}
-	c.l.dropped.CompareAndSwap(dropped, nil)
 	return nil
 }
 

@@ -137,3 +137,29 @@ func TestSlowCommitsBehindPooler(t *testing.T) {
 		}
 	}
 }
+
+// TestStepsLeaveThePoolToReads: a step that could only wait for the standby takes no connection of the pooler.
+func TestStepsLeaveThePoolToReads(t *testing.T) {
+	t.Parallel()
+	const timeout = 2 * time.Second
+	p := behindPooler(t, "0")
+	log, err := postgres.Open(t.Context(), postgres.Options{URL: p.url(), Timeout: timeout, Logger: sharedtest.Quiet()})
+	testaid.Must(t, err)
+	defer log.Close()
+	sharedtest.Load(t, log)
+	a := p.load()
+	p.standby(false)
+	testaid.Must(t, a.Send(t.Context(), putAt(1, "a")))
+	p.awaitFlushes(1, "emit_message")
+	time.Sleep(timeout) // the age at which a commit counts as stalled
+	history := log.EditHistory()
+	if err := history.Put(t.Context(), "early", []byte("x")); err == nil || !strings.Contains(err.Error(), "synchronous standby") {
+		t.Errorf("a step during the stall: %v", err)
+	}
+	p.standby(true)
+	p.awaitFlushes(0, "")
+	testaid.Must(t, history.Put(t.Context(), "late", []byte("x")))
+	if sizes, err := history.List(t.Context()); err != nil || len(sizes) != 1 {
+		t.Errorf("the step during the stall was sent: %v, %v", sizes, err)
+	}
+}

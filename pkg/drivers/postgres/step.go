@@ -15,6 +15,9 @@ var stepSQL = sqllog.StepSQL{
 }
 
 func (c conn) Durably(ctx context.Context, fn func() error) error {
+	if err := c.checkCommits(ctx); err != nil {
+		return err
+	}
 	var done bool
 	err := commit(c.pg, func() error {
 		return c.Transaction(ctx, func() error {
