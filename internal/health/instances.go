@@ -150,7 +150,8 @@ func (r *Report) judgeClocks() {
 // addInstances adds the other instances to r, and completes self.
 func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	roster := p.Roster()
-	self.ID, _ = roster.Self()
+	var reports bool
+	self.ID, reports = roster.Self()
 	addSettings(r, self, roster)
 	r.noteWarnings(self, roster.Warnings())
 	if r.Via = self.ID; !self.Serving {
@@ -166,6 +167,12 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 	}
 	addExamination(ctx, r, self, roster)
 	addHosts(ctx, r, self, roster)
+	var mute time.Duration // how long this instance has failed to report
+	if i := slices.IndexFunc(all, func(in driver.Instance) bool { return in.ID == self.ID }); reports && i >= 0 && all[i].Silent > silenceLimit {
+		mute = all[i].Silent
+		r.add(CodeWrite, self, self.Label()+" has not been able to report to the database for "+units.Span(mute)+".",
+			"If a synchronous standby or replica is down, start it: commits wait for it. Do not restart keelson meanwhile. Otherwise check its log.")
+	}
 	slices.SortFunc(all, func(a, b driver.Instance) int { return cmp.Compare(a.Silent.Abs(), b.Silent.Abs()) })
 	for _, in := range all {
 		if in.ID == self.ID {
@@ -177,6 +184,9 @@ func (p *Reporter) addInstances(ctx context.Context, r *Report, self *Node) {
 		n := instanceNode(in, self)
 		if n.State == Down && !n.Complete { // it cannot be told from an earlier run of a live server
 			continue
+		}
+		if n.State == Down && mute > 0 && in.Silent.Abs() <= mute+silenceLimit {
+			n = n.absent(Unknown, "it has not reported, but neither could "+self.Label())
 		}
 		// A server that has crashed leaves its entry behind, and returns with another ID. So each run
 		// replaces one entry that looks the same, unless that has reported since the run began.

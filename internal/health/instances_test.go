@@ -63,6 +63,29 @@ func TestInstancesThatLookAlike(t *testing.T) {
 	}
 }
 
+// While commits wait for a standby, no instance can report. Their silence then says nothing about them.
+func TestSilenceOfAllInstances(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, other time.Duration
+		state      string
+		problems   int
+	}{
+		"nobody can report":      {60 * time.Second, 64 * time.Second, Unknown, 1},
+		"the other was gone":     {60 * time.Second, 5 * time.Minute, Down, 1},
+		"only the other is mute": {2 * time.Second, 11 * time.Second, Down, 0},
+	} {
+		roster := fixedRoster{all: []driver.Instance{
+			{ID: "self", Silent: c.own},
+			{ID: "other", Silent: c.other, Facts: []byte(`{"name":"b","state":"up","complete":true}`)},
+		}}
+		var r Report
+		(&Reporter{Roster: func() driver.Roster { return roster }}).addInstances(t.Context(), &r, &Node{Name: "a", Serving: true})
+		if len(r.Nodes) != 1 || r.Nodes[0].State != c.state || len(r.Problems) != c.problems {
+			t.Errorf("%s: instances %+v, problems %+v", name, r.Nodes, r.Problems)
+		}
+	}
+}
+
 type unsafeRoster struct{ fixedRoster }
 
 func (unsafeRoster) Refusal() error { return errors.New("sync_binlog") }
