@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/historytest"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -53,9 +54,9 @@ func TestHistoryOfHalfCompactedLog(t *testing.T) {
 			must(nil, log.Log.Compact(t.Context(), c.deleted))
 			must(nil, f.stop())
 
-			var past Past
 			f = open(t, disk, keeping())
-			must(nil, f.Versions(t.Context(), nil, func(p Past) error { past = p; return nil }, func([]eventlog.Record) error { return nil }))
+			past, err := historytest.Read(t.Context(), f)
+			must(nil, err)
 			if past.Oldest != c.oldest {
 				t.Errorf("the history begins at revision %d, want %d", past.Oldest, c.oldest)
 			}
@@ -103,12 +104,8 @@ func TestLoadBeforeFirstSegment(t *testing.T) {
 
 			history := archive.New(newBlobs(), archive.Options{Retention: time.Hour, MaxBytes: 1 << 30, Logger: testaid.NoLog()})
 			f := open(t, disk, Options{Archive: history})
-			var past Past
-			begin := func(p Past) error {
-				past = p
-				return nil
-			}
-			testaid.Must(t, f.Versions(t.Context(), nil, begin, func([]eventlog.Record) error { return nil }))
+			past, err := historytest.Read(t.Context(), f)
+			testaid.Must(t, err)
 			if past.Oldest != c.oldest {
 				t.Errorf("the history begins at revision %d, want %d", past.Oldest, c.oldest)
 			}

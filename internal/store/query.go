@@ -2,8 +2,10 @@ package store
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
@@ -60,4 +62,44 @@ func (st *state) listVersions(ranges pack.Ranges) pack.Keys {
 			})
 		}
 	}
+}
+
+// versionsPage is how many records readVersions asks for at once, at most.
+const versionsPage = 1000
+
+// readVersions calls fn with pages of the log's records.
+func (s *Store) readVersions(ctx context.Context, seqs []int64, fn func([]eventlog.Record) error) error {
+	for len(seqs) > 0 {
+		page := seqs[:min(len(seqs), versionsPage)]
+		records, rest, err := s.log.Records(ctx, page)
+		if err != nil {
+			return fromLogError(err)
+		}
+		if len(records) < len(page)-len(rest) {
+			return fmt.Errorf("%w: the history was compacted while it was read: try again", ErrCompacted)
+		}
+		if err := fn(records); err != nil {
+			return err
+		}
+		seqs = seqs[len(page)-len(rest):]
+	}
+	return nil
+}
+
+// archived returns what is kept of what the compactions up to that of st have freed; nil
+// without an archive. It waits until the deleter has come so far.
+func (s *Store) archived(ctx context.Context, st *state) (*archive.View, error) {
+	if s.opt.Archive == nil || !s.opt.Archive.Active() || st.compacted < 0 {
+		return nil, nil
+	}
+	if err := s.deleter.wait(ctx, st.compacted); err != nil {
+		return nil, err
+	}
+	view, err := s.opt.Archive.View(ctx, st.compacted)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the history cannot be read: %w", ErrUnavailable, err)
+	}
+	purges, err := s.Purges(ctx)
+	view.Mask(purges)
+	return view, err
 }

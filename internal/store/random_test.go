@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/historytest"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -385,27 +386,20 @@ func (w *world) everything(f *follower) {
 		value string
 	}
 	got, want := map[change]int{}, map[change]int{}
-	var p Past
+	p, err := historytest.Read(context.Background(), f)
+	if err != nil || p.Current != w.model.revision || p.Compacted != max(w.model.compacted, 0) || p.Oldest > p.Compacted {
+		w.Fatalf("the history: %+v, %v", p, err)
+	}
 	last := int64(0)
-	begin := func(past Past) error { p = past; return nil }
-	err := f.Versions(context.Background(), []Keys{{[]byte{0}, []byte{0}}, {[]byte("a"), nil}}, begin, func(records []eventlog.Record) error {
-		for _, r := range records {
-			c := change{r.Revision.Main, string(r.Key), mvccpb.Event_PUT, string(r.Value)}
-			if r.Kind == eventlog.KindDelete {
-				c.kind = mvccpb.Event_DELETE
-			}
-			got[c]++
-			if r.Revision.Main < last || r.Revision.Main > p.Compacted && got[c] > 1 || r.Time == 0 {
-				w.Fatalf("version %+v comes after revision %d, compacted %d", r, last, p.Compacted)
-			}
-			if r.Revision.Main > p.Compacted {
-				last = r.Revision.Main
-			}
+	for _, v := range p.Versions {
+		c := change{v.ModRevision, string(v.Key), mvccpb.Event_PUT, string(v.Value)}
+		if v.Deleted {
+			c.kind = mvccpb.Event_DELETE
 		}
-		return nil
-	})
-	if err != nil || p.Revision != w.model.revision || p.Compacted != max(w.model.compacted, 0) || p.Oldest > p.Compacted {
-		w.Fatalf("Versions: %+v, %v", p, err)
+		if got[c]++; v.ModRevision < last || got[c] > 1 || v.Time == 0 {
+			w.Fatalf("version %v comes after revision %d", v, last)
+		}
+		last = v.ModRevision
 	}
 	for _, e := range w.model.events {
 		want[change{e.Kv.ModRevision, string(e.Kv.Key), e.Type, string(e.Kv.Value)}]++

@@ -175,7 +175,6 @@ type Store struct {
 	prefetchSkips atomic.Int64    // cache misses to ignore before the next prefetch
 	hashSlot      chan struct{}   // holds a token while a HashKV is in flight
 	purges        *purge.Ledger   // never nil
-	versionsSlots chan struct{}   // holds each Versions in flight
 	stopping      <-chan struct{} // set by Run, for the committer; closed when its context ends
 	listener      Listener        // set by Run, for the committer
 	wanted        atomic.Int64    // the highest position that was passed to Notify
@@ -233,18 +232,17 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	st.revision = max(st.revision, head.Revision)
 
 	s := &Store{
-		log:           log,
-		opt:           opt,
-		jumps:         loading.jumps,
-		values:        &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
-		queue:         newQueue(opt.QueueBytes),
-		pacer:         newPacer(),
-		timeout:       sharedTimeout{limit: opt.RequestTimeout},
-		prefetchKey:   make(chan string, 1),
-		hashSlot:      make(chan struct{}, 1),
-		versionsSlots: make(chan struct{}, maxVersions),
-		purges:        cmp.Or(opt.Purges, new(purge.Ledger)),
-		tokens:        auth.NewTokens(opt.TokenTTL),
+		log:         log,
+		opt:         opt,
+		jumps:       loading.jumps,
+		values:      &values{cache: newValueCache(opt.CacheBytes), log: log, logger: opt.Logger},
+		queue:       newQueue(opt.QueueBytes),
+		pacer:       newPacer(),
+		timeout:     sharedTimeout{limit: opt.RequestTimeout},
+		prefetchKey: make(chan string, 1),
+		hashSlot:    make(chan struct{}, 1),
+		purges:      cmp.Or(opt.Purges, new(purge.Ledger)),
+		tokens:      auth.NewTokens(opt.TokenTTL),
 	}
 	loaded := &syncPoint{st.position, st.revision}
 	s.unsynced.ordinary.Store(loaded)

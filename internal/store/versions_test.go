@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/historytest"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -102,17 +103,13 @@ func TestCrashBeforeDeletion(t *testing.T) {
 
 	opt.Archive = archive.New(kept, archive.Options{Retention: time.Hour, MaxBytes: 1 << 30, Logger: testaid.NoLog()})
 	f = open(t, disk, opt)
+	past, err := historytest.Read(t.Context(), f)
+	testaid.Must(t, err)
 	values := make(map[string]int)
-	var past Past
-	if err := f.Versions(t.Context(), []Keys{{Key: []byte("a")}}, func(p Past) error { past = p; return nil }, func(records []eventlog.Record) error {
-		for _, r := range records {
-			values[string(r.Value)]++
-		}
-		return nil
-	}); err != nil {
-		t.Fatal(err)
+	for _, v := range past.Versions {
+		values[string(v.Value)]++
 	}
-	if len(values) != 5 || past != (Past{Revision: revision, Compacted: revision}) {
+	if len(values) != 5 || past.Current != revision || past.Compacted != revision || past.Oldest != 0 {
 		t.Errorf("%v, %+v", values, past)
 	}
 	// Others see what they always see.

@@ -15,11 +15,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/history/historypb"
+	"github.com/keelson-io/keelson/internal/history/historytest"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
@@ -56,16 +56,11 @@ func TestLazySyncPowerCut(t *testing.T) {
 	if resp := <-c.Watch(testaid.Context(t), "a", clientv3.WithRev(seen+1)); !errors.Is(resp.Err(), rpctypes.ErrCompacted) {
 		t.Errorf("a watch from before the power cut: %v", resp.Err())
 	}
-	data, versions := s.backend.newest().store, map[int64]bool{}
+	data := s.backend.newest().store
 	testaid.Must(t, data.Deleted(testaid.Context(t), bump.Lazy))
-	testaid.Must(t, data.Versions(testaid.Context(t), []store.Keys{{Key: []byte("a")}}, func(store.Past) error { return nil }, func(records []eventlog.Record) error {
-		for _, r := range records {
-			versions[r.Revision.Main] = true
-		}
-		return nil
-	}))
-	if !versions[2] {
-		t.Errorf("the history has lost revision 2: %v", versions)
+	past, err := historytest.Read(testaid.Context(t), data)
+	if err != nil || !slices.ContainsFunc(past.Versions, func(v *historypb.Version) bool { return v.ModRevision == 2 }) {
+		t.Errorf("the history has lost revision 2: %v, %v", past.Versions, err)
 	}
 	revision := etcdtest.PutSome(t, c, "b")
 	nodetest.AwaitShipped(t, cfg.Backup.Continuous, revision)

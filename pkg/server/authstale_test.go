@@ -141,7 +141,7 @@ func TestStaleRights(t *testing.T) {
 					}
 					switch r := req.(type) {
 					case *historypb.VersionsRequest:
-						r.Ranges = []*historypb.Range{{Key: []byte("k")}}
+						r.Ranges, r.Query = []*historypb.Range{{Key: []byte("k")}}, new(historypb.Query)
 					case *pb.DowngradeRequest:
 						r.Action = pb.DowngradeRequest_CANCEL
 					case *pb.MemberListRequest:
@@ -440,7 +440,8 @@ func withLongHistory(t *testing.T) *member {
 }
 
 func versionsOfA(ctx context.Context, m *member) (grpc.ClientStream, error) {
-	return historypb.NewHistoryClient(m.conn).Versions(ctx, &historypb.VersionsRequest{Ranges: []*historypb.Range{{Key: []byte("a"), RangeEnd: []byte("b")}}})
+	return historypb.NewHistoryClient(m.conn).Versions(ctx,
+		&historypb.VersionsRequest{Ranges: []*historypb.Range{{Key: []byte("a"), RangeEnd: []byte("b")}}, Query: &historypb.Query{}})
 }
 
 // readAll reads a stream of any kind to its end.

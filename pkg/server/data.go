@@ -7,6 +7,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/pack"
 	"github.com/keelson-io/keelson/internal/lease"
 	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/pkg/watch"
@@ -56,7 +57,7 @@ type Store interface {
 	ChangeAuth(ctx context.Context, change func(*auth.State) ([]eventlog.Record, error)) (store.AuthChanged, error)
 	UseToken(ctx context.Context, token string) (c auth.Caller, ok bool)
 	HashKV(ctx context.Context, revision int64) (store.HashKV, error)
-	Versions(ctx context.Context, keys []store.Keys, begin func(store.Past) error, fn func([]eventlog.Record) error) error
+	QueryHistory(context.Context, func(*pack.History) error) error
 	Fence(context.Context) error
 	Revision() (current, compacted int64)
 	Position() eventlog.Position

@@ -18,12 +18,10 @@ import (
 	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/base/share"
 	"github.com/keelson-io/keelson/internal/cluster/forward"
-	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/history/pack"
-	"github.com/keelson-io/keelson/internal/store"
 )
 
 // historyServer is the gRPC History service, which etcd does not have.
@@ -32,17 +30,14 @@ type historyServer struct {
 	historypb.UnsafeHistoryServer
 }
 
-// historyQuerier is a Store that answers queries. Store is released, so it cannot gain the method.
-type historyQuerier interface {
-	QueryHistory(context.Context, func(*pack.History) error) error
-}
-
-// maxHistories is how many history streams are sent at a time. It is the store's own limit,
-// so that streams wait here, where users have shares.
+// maxHistories is how many history streams are sent at a time. Each takes some megabytes.
 const maxHistories = 4
 
 // errHistoryStalled ends the history stream of a client that reads too slowly.
 var errHistoryStalled = status.Error(codes.DeadlineExceeded, "keelson: the client reads the history too slowly: write it to a file instead of a pager")
+
+// errNoQuery answers a client that expects all versions of its ranges, in no order.
+var errNoQuery = status.Error(codes.FailedPrecondition, "keelson: this command's release is too old to read the server's history: upgrade it")
 
 // historyStreams controls the history streams.
 type historyStreams struct {
@@ -58,6 +53,9 @@ func (s *historyServer) Versions(r *historypb.VersionsRequest, stream historypb.
 	ctx := stream.Context()
 	if err := checkVersions(r); err != nil {
 		return err
+	}
+	if r.Query == nil && len(r.Ranges) > 0 {
+		return errNoQuery
 	}
 	h, user := &s.histories, auth.UserOf(ctx)
 	h.waiting.Add(1)
@@ -101,41 +99,17 @@ func (s *historyServer) sendVersions(ctx context.Context, r *historypb.VersionsR
 	if err != nil {
 		return toStatus(ctx, err)
 	}
-	keys := make([]store.Keys, len(r.Ranges))
-	for i, k := range r.Ranges {
-		keys[i] = store.Keys{Key: k.Key, End: k.RangeEnd}
-	}
-	var hidden int64 // versions up to here belong to an earlier tenant
-	queries, canQuery := g.Store.(historyQuerier)
-	var gaps []pack.Gap
-	begin := func(p store.Past) error {
-		if created := g.Store.Auth().Limits(auth.UserOf(ctx)).Created; created <= p.Revision {
-			hidden, p.Oldest = created, max(p.Oldest, created)
+	return historyStatus(ctx, g.Store.QueryHistory(ctx, func(h *pack.History) error {
+		var hidden int64 // versions up to here belong to an earlier tenant
+		if created := g.Store.Auth().Limits(auth.UserOf(ctx)).Created; created <= h.Current {
+			hidden = created
 		}
-		return send(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Current: p.Revision, Compacted: p.Compacted, Oldest: p.Oldest, Queries: canQuery, Gaps: history.Gaps(gaps, p.Oldest)}})
-	}
-	if canQuery && (r.Query != nil || len(keys) == 0) {
-		return historyStatus(ctx, queries.QueryHistory(ctx, func(h *pack.History) error {
-			gaps = h.Gaps
-			if err := begin(store.Past{Revision: h.Current, Compacted: h.Compacted, Oldest: h.Oldest}); err != nil || r.Query == nil {
-				return err
-			}
-			return history.Answer(ctx, h, r, hidden, send)
-		}))
-	}
-	return historyStatus(ctx, g.Store.Versions(ctx, keys, begin, func(records []eventlog.Record) error {
-		resp := &historypb.VersionsResponse{Versions: make([]*historypb.Version, 0, len(records))}
-		for i := range records {
-			r := &records[i]
-			if r.Revision.Main <= hidden {
-				continue
-			}
-			resp.Versions = append(resp.Versions, &historypb.Version{
-				Key: r.Key, Value: r.Value, ModRevision: r.Revision.Main, CreateRevision: r.CreateRevision, Lease: r.Lease,
-				Deleted: r.Kind == eventlog.KindDelete, Time: r.Time,
-			})
+		oldest := max(h.Oldest, hidden)
+		revisions := &historypb.Revisions{Current: h.Current, Compacted: h.Compacted, Oldest: oldest, Queries: true, Gaps: history.Gaps(h.Gaps, oldest)}
+		if err := send(&historypb.VersionsResponse{Revisions: revisions}); err != nil || r.Query == nil {
+			return err
 		}
-		return send(resp)
+		return history.Answer(ctx, h, r, hidden, send)
 	}))
 }
 

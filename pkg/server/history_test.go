@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -48,4 +49,12 @@ func TestHistoryNotRead(t *testing.T) {
 	stream, err := versionsOfA(testaid.Context(t), m)
 	must(nil, err)
 	must(nil, readAll(stream))
+}
+
+// TestHistoryWithoutQuery: a client from before queries would take an answer without versions for an empty history.
+func TestHistoryWithoutQuery(t *testing.T) {
+	m := startMember(t, memberOptions{})
+	stream, err := historypb.NewHistoryClient(m.conn).Versions(testaid.Context(t), &historypb.VersionsRequest{Ranges: []*historypb.Range{{Key: []byte("a")}}})
+	testaid.Must(t, err)
+	wantError(t, readAll(stream), errNoQuery)
 }

@@ -113,7 +113,7 @@ type VersionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without a range, only the revisions are answered.
 	Ranges []*Range `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// Only for servers that set Revisions.queries. Others ignore it.
+	// Required with ranges.
 	Query         *Query `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -357,10 +357,8 @@ type VersionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first response has the revisions, and no versions.
 	Revisions *Revisions `protobuf:"bytes,1,opt,name=revisions,proto3" json:"revisions,omitempty"`
-	// Versions at or before the compact revision come in no order, some of them twice. After
-	// them all others come in order of revision.
-	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
-	Tallies  []*Tally   `protobuf:"bytes,3,rep,name=tallies,proto3" json:"tallies,omitempty"`
+	Versions  []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
+	Tallies   []*Tally   `protobuf:"bytes,3,rep,name=tallies,proto3" json:"tallies,omitempty"`
 	// In the last response: the answer is incomplete, and this is the next Query.from.
 	Next          int64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -1,12 +1,10 @@
 package past
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
 	"math"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/history/historypb"
-	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // retained is the part that readers with a retained history share.
@@ -27,84 +24,17 @@ type retained struct {
 	jumps     jumps
 }
 
-// historyReader reads the History service of an older release, which sends all versions of a
-// range, in any order and some of them twice.
-type historyReader struct {
-	retained
-	server *server
-}
-
 // Revisions implements Reader.
 func (l *retained) Revisions() (newest, compacted int64) {
 	newest, _ = l.Reader.Revisions()
 	return newest, l.oldest
 }
 
-// Live implements Reader.
-func (l *historyReader) Live(ctx context.Context, sel Selection, revision int64, fn func(*Version) error) error {
-	newest, oldest := l.Revisions()
-	if revision == 0 || revision >= l.compacted {
-		return l.Reader.Live(ctx, sel, revision, fn)
-	}
-	if err := checkRevision(revision, newest, oldest); err != nil {
-		return err
-	}
-	c, err := l.collect(ctx, sel)
-	if err != nil {
-		return err
-	}
-	return errors.Join(c.Live(ctx, sel, revision, fn), c.Close())
-}
-
-// Versions implements Reader.
-func (l *historyReader) Versions(ctx context.Context, sel Selection, fn func(*Version) error) (err error) {
-	if l.oldest < l.compacted {
-		c, err := l.collect(ctx, sel)
-		if err != nil {
-			return err
-		}
-		return errors.Join(c.Versions(ctx, sel, fn), c.Close())
-	}
-	if !sel.Before {
-		return l.server.scanHistory(ctx, sel, fn)
-	}
-	values := &valueStore{budget: memoryBudget}
-	defer func() { err = values.close(err) }()
-	return l.server.scanHistory(ctx, sel, values.withBefore(fn))
-}
-
-// collect reads the selected versions, and sorts them.
-func (l *historyReader) collect(ctx context.Context, sel Selection) (*indexedReader, error) {
-	c := newIndexedReader(snapshot.Aside{})
-	c.newest, c.compacted = l.Revisions()
-	if err := l.server.scanHistory(ctx, sel, c.add); err != nil {
-		return nil, c.values.close(err)
-	}
-	for key, versions := range c.versions {
-		slices.SortFunc(versions, func(a, b storedVersion) int { return cmp.Compare(a.revision, b.revision) })
-		versions = slices.CompactFunc(versions, func(a, b storedVersion) bool { return a.revision == b.revision })
-		// Some of the versions that a compaction at oldest would have removed may remain.
-		first := max(0, firstAfter(versions, l.oldest)-1)
-		if first < len(versions) && versions[first].deleted && versions[first].revision < l.oldest {
-			first++
-		}
-		c.versions[key] = versions[first:]
-	}
-	return c.finish(), nil
-}
-
 // WithoutArchive returns r without its retained history: only what the store itself holds.
 // Closing either Reader closes both.
 func WithoutArchive(r Reader) Reader {
-	var l retained
-	switch r := r.(type) {
-	case *historyReader:
-		l = r.retained
-	case *queryReader:
-		l = r.retained
-	}
-	if l.oldest < l.compacted {
-		return l.Reader
+	if q, ok := r.(*queryReader); ok && q.oldest < q.compacted {
+		return q.Reader
 	}
 	return r
 }
@@ -125,32 +55,14 @@ func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 		return s, nil
 	case err != nil:
 		return nil, err
-	case queries:
-		s.keelson = true
-		return &queryReader{l, s.callVersions, make(map[Range][][]byte)}, nil
+	case !queries:
+		return nil, errNoQueries
 	}
-	return &historyReader{l, s}, nil
+	s.keelson = true
+	return &queryReader{l, s.callVersions, make(map[Range][][]byte)}, nil
 }
 
-// scanHistory reads the History service, up to the revision at which the server was opened.
-func (s *server) scanHistory(ctx context.Context, sel Selection, fn func(*Version) error) error {
-	newest := s.keys.Revision()
-	return s.callVersions(ctx, &historypb.VersionsRequest{Ranges: wireRanges(sel.Ranges)}, func(resp *historypb.VersionsResponse) error {
-		// It may be lower: to a tenant's watches, revisions before the tenant's own are compacted.
-		if r := resp.Revisions; r != nil && r.Compacted > max(s.compacted, 1) {
-			return explainCompaction(rpctypes.ErrCompacted)
-		}
-		for v := range versionsIn(resp) {
-			if _, ok := sel.find(v.Key); !ok || v.Revision > newest {
-				continue
-			}
-			if err := fn(v); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
+var errNoQueries = errors.New("the server's release of keelson is too old for this command: upgrade the server")
 
 func (s *server) callVersions(ctx context.Context, request *historypb.VersionsRequest, fn func(*historypb.VersionsResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)

@@ -192,7 +192,7 @@ func (r *queryReader) stream(ctx context.Context, ranges []Range, q *historypb.Q
 		resumed := at
 		err := r.call(ctx, request, func(resp *historypb.VersionsResponse) error {
 			if resp.Revisions != nil && !resp.Revisions.Queries {
-				return errors.New("the endpoint leads to servers of different releases: read one server, or finish the upgrade")
+				return errNoQueries
 			}
 			next, oldest = resp.Next, max(oldest, resp.Revisions.GetOldest())
 			for v := range versionsIn(resp) {

@@ -81,7 +81,8 @@ func checkHidden(t *testing.T, a *clientv3.Client, old int64) {
 	refused(t, errOf(must(pb.NewKVClient(a.ActiveConnection()).RangeStream(ctx, &pb.RangeRequest{Key: []byte("/a/k"), Revision: old})).Recv()), "compacted")
 	resp := <-a.Watch(ctx, "/a/k", clientv3.WithRev(old))
 	refused(t, resp.Err(), "compacted")
-	history := must(historypb.NewHistoryClient(a.ActiveConnection()).Versions(ctx, &historypb.VersionsRequest{Ranges: []*historypb.Range{{Key: []byte("/a/k")}}}))
+	history := must(historypb.NewHistoryClient(a.ActiveConnection()).Versions(ctx,
+		&historypb.VersionsRequest{Ranges: []*historypb.Range{{Key: []byte("/a/k")}}, Query: &historypb.Query{}}))
 	var values []string
 	for page, err := history.Recv(); err == nil; page, err = history.Recv() {
 		for _, v := range page.Versions {
