@@ -1,6 +1,7 @@
 package continuous
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,79 +29,135 @@ func (k *keeper) merge(ctx context.Context, b *Backup, t *objects, p *progress) 
 	if broken, err = k.checkMerged(ctx, b, t); err != nil {
 		return 0, err
 	}
-	var r run
-	var end eventlog.Position // of the previous object; 0 if unknown
-	needed := t.log           // for the newest state
+	k.forgetReplaced(b, p.shipped)
+	chain := chain{broken: broken}
+	unneeded := 0 // the first objects are not needed for the newest state
 	if len(t.fulls) > 0 {
-		copied := eventlog.Position(t.fulls[len(t.fulls)-1].position)
-		if needed = t.after(copied); len(t.log) == 0 {
-			end = copied
-		}
+		unneeded = len(t.log) - len(t.after(t.copied()))
 	}
-	k.large.Range(func(o, _ any) bool {
-		if o, ok := o.(logObject); ok && o.first <= p.shipped && b.sizes[o.name] != o.size {
-			k.large.Delete(o)
-		}
-		return true
-	})
+	if len(t.log) == 0 {
+		chain.end = t.copied()
+	}
+	var r run
 	for i, o := range t.log {
 		if o.first > p.shipped {
 			break
 		}
-		if (i == 0 || end != 0) && o.first > end+1 {
-			broken = max(broken, o.first-1)
+		chain.begin(o, i == 0)
+		found, err := k.inspect(ctx, b, o, p.id, i >= unneeded)
+		if err != nil {
+			return chain.broken, err
 		}
-		var frames []frame
-		known, _ := k.large.Load(o)
-		if end, _ = known.(eventlog.Position); end == 0 {
-			end = o.last
-		}
-		if end == 0 && (o.size < smallBytes || i >= len(t.log)-len(needed)) {
-			frames, err = b.frames(ctx, o.name)
-			switch {
-			case err != nil && !errors.Is(err, errDamaged):
-				return broken, err
-			case err != nil || len(frames) != 1 || frames[0].ID != p.id || frames[0].After.Position+1 != o.first:
-				last := p.shipped
-				if i+1 < len(t.log) {
-					last = t.log[i+1].first - 1
-				}
-				frames, broken = nil, max(broken, last)
-			case o.size >= smallBytes:
-				frames, end = nil, frames[0].End.Position
-				k.large.Store(o, end)
-			default:
-				end = frames[0].End.Position
-			}
-		}
-		if len(frames) == 0 || frames[0].After != r.end || len(r.data) >= frameBytes {
+		chain.finish(found, t.lastOf(i, p.shipped))
+		if !r.takes(found.small) {
 			if err := k.replace(ctx, t, &r); err != nil {
-				return broken, err
+				return chain.broken, err
 			}
 		}
-		if len(frames) > 0 && end < p.shipped {
-			if len(r.names) == 0 {
-				r.first = frames[0].After
-			}
-			r.names, r.data, r.end = append(r.names, o.name), append(r.data, frames[0].encode()...), frames[0].End
+		if found.small != nil && found.end < p.shipped {
+			r.add(o.name, found.small)
 		}
 	}
-	if end != 0 && end < p.shipped {
-		broken = p.shipped
+	return chain.brokenUpTo(p.shipped), k.replace(ctx, t, &r)
+}
+
+// takes reports whether f continues the run. It is nil for an object that is not merged.
+func (r *run) takes(f *frame) bool { return f != nil && f.After == r.end && len(r.data) < frameBytes }
+
+func (r *run) add(name string, f *frame) {
+	if len(r.names) == 0 {
+		r.first = f.After
 	}
-	return broken, k.replace(ctx, t, &r)
+	r.names, r.data, r.end = append(r.names, name), append(r.data, f.encode()...), f.End
+}
+
+// inspected is what a merge has learned about a log object.
+type inspected struct {
+	end     eventlog.Position // unknownEnd if it is damaged, or was not read
+	damaged bool
+	small   *frame // its content, if it is worth merging
+}
+
+const unknownEnd eventlog.Position = 0
+
+// inspect reads an object of the timeline id, unless its end is known, or it is large and not needed.
+func (k *keeper) inspect(ctx context.Context, b *Backup, o logObject, id string, needed bool) (inspected, error) {
+	cached, _ := k.large.Load(o)
+	end, _ := cached.(eventlog.Position)
+	if end = cmp.Or(end, o.last); end != unknownEnd || o.size >= smallBytes && !needed {
+		return inspected{end: end}, nil
+	}
+	frames, err := b.frames(ctx, o.name)
+	switch {
+	case err != nil && !errors.Is(err, errDamaged):
+		return inspected{}, err
+	case err != nil || len(frames) != 1 || frames[0].ID != id || frames[0].After.Position+1 != o.first:
+		return inspected{damaged: true}, nil
+	case o.size >= smallBytes:
+		k.large.Store(o, frames[0].End.Position)
+		return inspected{end: frames[0].End.Position}, nil
+	}
+	return inspected{end: frames[0].End.Position, small: &frames[0]}, nil
+}
+
+// forgetReplaced drops the cached ends of shipped objects that are gone, or have another size.
+func (k *keeper) forgetReplaced(b *Backup, shipped eventlog.Position) {
+	k.large.Range(func(o, _ any) bool {
+		if o, ok := o.(logObject); ok && o.first <= shipped && b.sizes[o.name] != o.size {
+			k.large.Delete(o)
+		}
+		return true
+	})
+}
+
+// chain finds the gaps and the damage in the log objects of a timeline, which it is given in order.
+type chain struct {
+	end    eventlog.Position // of the previous object, or unknownEnd
+	broken eventlog.Position // the newest position that is missing or damaged, or 0
+}
+
+func (c *chain) begin(o logObject, first bool) {
+	if (first || c.end != unknownEnd) && o.first > c.end+1 {
+		c.broken = max(c.broken, o.first-1)
+	}
+}
+
+// finish takes the last position that the object should have.
+func (c *chain) finish(o inspected, last eventlog.Position) {
+	if c.end = o.end; o.damaged {
+		c.broken = max(c.broken, last)
+	}
+}
+
+func (c *chain) brokenUpTo(shipped eventlog.Position) eventlog.Position {
+	if c.end != unknownEnd && c.end < shipped {
+		return shipped
+	}
+	return c.broken
+}
+
+// lastOf returns the position at which the log object i should end.
+func (t *objects) lastOf(i int, shipped eventlog.Position) eventlog.Position {
+	if i+1 < len(t.log) {
+		return t.log[i+1].first - 1
+	}
+	return shipped
+}
+
+// copied returns the position of the newest full copy, or 0.
+func (t *objects) copied() eventlog.Position {
+	if len(t.fulls) == 0 {
+		return 0
+	}
+	return eventlog.Position(t.fulls[len(t.fulls)-1].position)
 }
 
 // checkMerged returns the end of the last damaged merged object after the newest full copy, or 0.
 // It reads only the objects that this process has not seen with their current size.
 func (k *keeper) checkMerged(ctx context.Context, b *Backup, t *objects) (broken eventlog.Position, err error) {
-	var copied eventlog.Position
-	if len(t.fulls) > 0 {
-		copied = eventlog.Position(t.fulls[len(t.fulls)-1].position)
-	}
 	intact := make(map[string]int64)
 	for _, o := range t.log {
-		if o.last <= copied {
+		if o.last <= t.copied() {
 			continue
 		}
 		if size, ok := k.intact[o.name]; !ok || size != o.size {

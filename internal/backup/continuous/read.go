@@ -38,6 +38,12 @@ type Query struct {
 	seq      int64
 }
 
+// wantsEnd reports whether q selects the last state of a timeline.
+func (q Query) wantsEnd() bool { return q.Revision == 0 && q.At.IsZero() }
+
+// wantsNewest reports whether q selects the last state of the whole backup.
+func (q Query) wantsNewest() bool { return q.wantsEnd() && q.Timeline == 0 }
+
 // before reports whether a full copy can be the base of the state.
 func (q Query) before(f fullCopy) bool {
 	return (q.Revision == 0 || f.revision <= q.Revision) && (q.At.IsZero() || f.time <= q.At.Unix())
@@ -75,30 +81,21 @@ func (b *Backup) Read(ctx context.Context, q Query) (src *Source, err error) {
 	return src, nil
 }
 
+// read returns the state from the newest timeline that has it.
 func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 	var warnings []string
-	newest := q.Revision == 0 && q.At.IsZero()
 	for i, t := range slices.Backward(b.timelines) {
 		if q.Timeline != 0 && t.number != q.Timeline {
 			continue
 		}
-		bases := q.bases(t, t.fulls)
-		if len(bases) == 0 {
-			var err error
-			if bases, err = b.standIn(ctx, t, q); err != nil {
-				return nil, err
-			}
+		bases, err := b.candidates(ctx, t, q)
+		if err != nil {
+			return nil, err
 		}
 		if len(bases) == 0 {
-			if err := b.lostCopy(t); err != nil && newest && (q.Timeline == 0 || t == b.newest()) {
-				if !slices.ContainsFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }) {
-					return nil, advice.Hint(err, hintRemains)
-				}
-				return nil, advice.Hint(err, hintEarlier)
-			}
-			if newest {
-				if _, err := b.named(ctx, fmt.Sprintf(timelineName, t.number)); isUnreadable(err) { // it may name a parent state
-					return nil, advice.Hint(err, hintEarlier)
+			if q.wantsEnd() {
+				if err := b.checkSkipped(ctx, t, q); err != nil {
+					return nil, err
 				}
 				warnings = append(warnings, fmt.Sprintf("timeline %d is newer, but has no complete full copy, so its changes cannot be restored", t.number))
 			}
@@ -116,26 +113,62 @@ func (b *Backup) read(ctx context.Context, q Query) (*Source, error) {
 			_ = src.Close() // a temporary file
 			continue
 		}
-		if !q.At.IsZero() && !src.reached && i+1 < len(b.timelines) {
-			if err := b.checkGap(ctx, src, b.timelines[i+1], q); err != nil {
-				return nil, errors.Join(err, src.Close())
-			}
-		}
-		if err := b.lostChanges(); err != nil && newest && q.Timeline == 0 && src.position == 0 && src.state.Revision <= 1 {
+		if err := b.checkResult(ctx, src, i, q); err != nil {
 			return nil, errors.Join(err, src.Close())
-		}
-		if newest && q.Timeline == 0 && i > 0 {
-			b.warnOfRollback(ctx, src, t, b.timelines[i-1])
 		}
 		return src, nil
 	}
-	if q.Timeline != 0 && !slices.ContainsFunc(b.timelines, func(t *objects) bool { return t.number == q.Timeline }) {
-		return nil, advice.Hint(fmt.Errorf("there is no timeline %d", q.Timeline), hintTimelines)
+	return nil, b.explainMissing(q)
+}
+
+// candidates returns the full copies from which t can give the state, the best first.
+func (b *Backup) candidates(ctx context.Context, t *objects, q Query) ([]fullCopy, error) {
+	if bases := q.bases(t, t.fulls); len(bases) > 0 {
+		return bases, nil
 	}
-	if newest && q.Timeline == 0 {
-		return nil, advice.Tag(errors.New("the backup has no complete full copy, so nothing can be restored"), ErrOutside)
+	return b.standIn(ctx, t, q)
+}
+
+// checkSkipped is for a query of the end, and a timeline without a candidate. It returns an error if that is due to damage.
+func (b *Backup) checkSkipped(ctx context.Context, t *objects, q Query) error {
+	if err := b.lostCopy(t); err != nil && (q.Timeline == 0 || t == b.newest()) {
+		if !slices.ContainsFunc(b.timelines, func(t *objects) bool { return len(t.fulls) > 0 }) {
+			return advice.Hint(err, hintRemains)
+		}
+		return advice.Hint(err, hintEarlier)
 	}
-	return nil, advice.Hint(ErrOutside, hintWindow)
+	if _, err := b.named(ctx, fmt.Sprintf(timelineName, t.number)); isUnreadable(err) { // it may name a parent state
+		return advice.Hint(err, hintEarlier)
+	}
+	return nil
+}
+
+// checkResult compares src, which is from the timeline at index i, with the timelines around it.
+func (b *Backup) checkResult(ctx context.Context, src *Source, i int, q Query) error {
+	if !q.At.IsZero() && !src.reached && i+1 < len(b.timelines) {
+		return b.checkGap(ctx, src, b.timelines[i+1], q)
+	}
+	if !q.wantsNewest() {
+		return nil
+	}
+	if err := b.lostChanges(); err != nil && src.position == 0 && src.state.Revision <= 1 {
+		return err
+	}
+	if i > 0 {
+		b.warnOfRollback(ctx, src, b.timelines[i], b.timelines[i-1])
+	}
+	return nil
+}
+
+// explainMissing returns the error for a state that no timeline has.
+func (b *Backup) explainMissing(q Query) error {
+	switch {
+	case q.Timeline != 0 && !slices.ContainsFunc(b.timelines, func(t *objects) bool { return t.number == q.Timeline }):
+		return advice.Hint(fmt.Errorf("there is no timeline %d", q.Timeline), hintTimelines)
+	case q.wantsNewest():
+		return advice.Tag(errors.New("the backup has no complete full copy, so nothing can be restored"), ErrOutside)
+	}
+	return advice.Hint(ErrOutside, hintWindow)
 }
 
 // lostChanges is for a backup whose newest state is empty. It returns an error if there was more.
