@@ -45,7 +45,32 @@ func remove(path string) error {
 	return durable.Sync(filepath.Dir(path))
 }
 
+// planSteps lists the steps: first those that all jobs share, then those of the job.
 func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
+	p.planRemovals(gone)
+	if p.Node.ForceNewCluster {
+		p.add("turn off "+forceSetting, func(context.Context) error { return p.generate([][2]string{{forceSetting, ""}}) })
+	}
+	if p.keepsRunning(settings) {
+		if !p.Serving && !p.Waiting {
+			return p.awaitNode(ctx, time.Now()) // it is catching up
+		}
+		return nil
+	}
+	if err := p.planReconfiguration(ctx, settings); err != nil {
+		return err
+	}
+	if p.Job == JobAdd {
+		p.planSnapshotDir(settings)
+		return p.planAdd()
+	}
+	if err := p.planOwnData(); err != nil {
+		return err
+	}
+	return p.planStart(ctx)
+}
+
+func (p *Plan) planRemovals(gone []clusterspec.Member) {
 	for _, m := range gone {
 		isPresent := hasID(p.listed(), m.ID)
 		p.add("remove the member "+label(m), func(ctx context.Context) error {
@@ -55,17 +80,18 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 			return p.removeMember(ctx, m.ID)
 		})
 	}
+}
+
+// keepsRunning reports whether the server runs, and needs no restart.
+func (p *Plan) keepsRunning(settings [][2]string) bool {
 	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
-	takesSeat := p.Job != JobAdd && p.hasMoved() && !p.seated
-	if p.Node.ForceNewCluster {
-		p.add("turn off "+forceSetting, func(context.Context) error { return p.generate([][2]string{{forceSetting, ""}}) })
-	}
-	if keepsData && p.Running && len(settings) == 0 && !takesSeat {
-		if !p.Serving && !p.Waiting {
-			return p.awaitNode(ctx, time.Now()) // it is catching up
-		}
-		return nil
-	}
+	return keepsData && p.Running && len(settings) == 0 && !p.needsSeat()
+}
+
+func (p *Plan) needsSeat() bool { return p.hasMoved() && !p.seated }
+
+// planReconfiguration stops the server, and changes its settings.
+func (p *Plan) planReconfiguration(ctx context.Context, settings [][2]string) error {
 	if err := p.checkPeerPort(ctx); err != nil {
 		return err
 	}
@@ -78,28 +104,29 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 		}
 		p.add(text, func(context.Context) error { return p.generate(settings) })
 	}
-	if err := p.planAccess(ctx, settings); err != nil {
-		return err
-	}
-	if takesSeat {
+	return p.planAccess(ctx, settings)
+}
+
+// planOwnData removes what keeps this machine from serving its own data.
+func (p *Plan) planOwnData() error {
+	if p.needsSeat() {
 		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error {
 			return memberfile.Take(p.Host, p.DataDir, nil)
 		})
 	}
-	if claimed := filepath.Join(p.DataDir, layout.Claimed); p.Job != JobAdd && exists(claimed) {
+	if claimed := filepath.Join(p.DataDir, layout.Claimed); exists(claimed) {
 		if !p.Recover {
 			return ErrOwnData.Errorf("this node has given way to another cluster. To keep its data, stop the other nodes, and add --recover. %s",
 				rejoinHint)
 		}
 		p.add("let this node serve, although it has given way to another cluster", func(context.Context) error { return remove(claimed) })
 	}
-	if removed := filepath.Join(p.DataDir, layout.Removed); p.Job == JobKeep && p.Recover && exists(removed) {
-		p.add("let this node serve, although it was removed", func(context.Context) error { return remove(removed) })
-	}
+	return nil
+}
+
+// planStart has the steps of each job that does not add a node.
+func (p *Plan) planStart(ctx context.Context) error {
 	switch p.Job {
-	case JobAdd:
-		p.planSnapshotDir(settings)
-		return p.planAdd()
 	case JobFound:
 		p.planFound()
 		return nil
@@ -113,6 +140,9 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	case JobResume:
 		p.add("start the cluster again from the data in "+p.DataDir, func(context.Context) error { return memberfile.Appoint(p.DataDir) })
 	case JobKeep:
+		if removed := filepath.Join(p.DataDir, layout.Removed); p.Recover && exists(removed) {
+			p.add("let this node serve, although it was removed", func(context.Context) error { return remove(removed) })
+		}
 		if p.hasMoved() {
 			p.Notes = append(p.Notes, "Kubernetes' own certificates and manifests may name the old address: this command leaves them alone.")
 		}
