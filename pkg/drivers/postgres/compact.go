@@ -40,11 +40,11 @@ const (
 			INSERT INTO keelson.reader (instance, seq, at) VALUES ($1, $2, now())
 			ON CONFLICT (instance) DO UPDATE SET seq = excluded.seq, at = excluded.at
 		)
-		SELECT count(*), ` + olderServers + `, (SELECT seq` + fromMarker + `),
+		SELECT count(*), ` + unawareServers + `, (SELECT seq` + fromMarker + `),
 			CASE WHEN $4 THEN ` + awaited + ` ELSE ` + unawaited + ` END
 		FROM keelson.reader WHERE instance <> $1 AND at > now() - $3 * interval '1 second'`
 
-	// leaveReader also renames the row, so that it does not count as that of an older server.
+	// leaveReader also renames the row, so that it does not count as that of an unaware server.
 	leaveReader = "UPDATE keelson.reader SET instance = '" + mark + "' || instance, seq = $1, at = 'epoch' WHERE instance = $2 RETURNING " +
 		unawaited
 
@@ -76,10 +76,10 @@ func (c conn) Delete(ctx context.Context, seqs []int64) (freed int64, more bool,
 }
 
 func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, err error) {
-	var older bool
+	var unaware bool
 	var marked *eventlog.Position
 	err = commit(c.pg, func() error {
-		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, logstate.ReaderTerm.Seconds(), durable).Scan(&others, &older, &marked, nil)
+		return c.QueryRow(ctx, reportReader, c.l.core.Instance, seq, logstate.ReaderTerm.Seconds(), durable).Scan(&others, &unaware, &marked, nil)
 	})
 	if durable && errors.Is(err, context.DeadlineExceeded) {
 		err = suspectStandby(err)
@@ -87,8 +87,8 @@ func (c conn) Report(ctx context.Context, seq int64, durable bool) (others int, 
 	if err != nil {
 		return 0, err
 	}
-	c.l.noteOlderServers(older)
-	if known := c.l.core.Durable(); !older && !durable && known.Position > 0 && (marked == nil || *marked < known.Position) {
+	c.l.noteUnawareServers(unaware)
+	if known := c.l.core.Durable(); !unaware && !durable && known.Position > 0 && (marked == nil || *marked < known.Position) {
 		err = c.raiseMarker(ctx, known)
 	}
 	return others, err

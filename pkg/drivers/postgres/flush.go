@@ -24,8 +24,8 @@ import (
 // process is killed. A cancel request would free that lock, and the fences of all instances would then wait for the standby.
 
 const (
-	// skipWait makes the transaction of an append commit without waiting, unless an older server may see it: see marker.go.
-	skipWait = "SELECT " + unawaited + " WHERE NOT " + olderServers + " AND EXISTS (SELECT" + fromMarker + " FOR KEY SHARE SKIP LOCKED)"
+	// skipWait makes the transaction of an append commit without waiting, unless an unaware server may see it: see marker.go.
+	skipWait = "SELECT " + unawaited + " WHERE NOT " + unawareServers + " AND EXISTS (SELECT" + fromMarker + " FOR KEY SHARE SKIP LOCKED)"
 
 	// emitMessage writes to the database's log and nowhere else. Only a transaction that has written waits when it commits.
 	emitMessage = "pg_logical_emit_message(true, 'keelson', ''::text)"

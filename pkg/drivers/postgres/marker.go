@@ -8,24 +8,32 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
 
-// The marker is a row of the table reader that belongs to no instance. Its seq is a position up to which the log is durable. It
-// also keeps provisional batches from servers of older releases, which take every batch that they can see for durable:
+// The marker is a row of the table reader that belongs to no instance. Its seq is a position up to which the log is durable:
 //
-//   - An append skips the wait only while it holds a lock on the marker, and the table has no report of an older server.
-//   - The marker's time is long past, so each report of an older server deletes it, and waits for that lock.
-//   - Before an older server shows anything, it reports twice, and the second report is durable. An append that has missed the
+//	… 7   8 (the marker)  │  9   10 (its lock is free)  │  11   12 (their flushes hold locks)
+//	durable               │  clients may have seen them │  pending
+//
+// It has three invariants.
+//
+// Durable: every batch up to the marker is durable. The marker may lag, since each update leaves a row version. Periodic reports
+// raise it, and so does a reader that had to prove a batch durable. Announcements raise it only where notifications do not arrive:
+// see notify.go.
+//
+// Unseen: no client has seen a pending batch, so a fence need not wait for it. The marker bounds the search for those.
+//
+// Exclusive: no batch is provisional while an unaware server runs. Such a server takes every batch that it can see for durable,
+// because it cannot flush, or is of an early release.
+//
+//   - An append skips the wait only while it holds a lock on the marker, and the table has no report of an unaware server.
+//   - The marker's time is long past, so each report of an unaware server deletes it, and waits for that lock.
+//   - Before an unaware server shows anything, it reports twice, and the second report is durable. An append that has missed the
 //     first report had locked the marker by then, so its commit precedes that of the second.
-//
-// A server that cannot flush counts as an older one.
-//
-// The marker may lag, since each update leaves a row version. Periodic reports raise it, and so does a reader that had to prove
-// a batch durable. Announcements raise it only where notifications do not arrive: see notify.go.
 
 const (
 	// mark is the name of the marker, and begins the names of instances that know provisional batches.
 	mark = "+"
 
-	olderServers = "EXISTS (SELECT 1 FROM keelson.reader WHERE left(instance, 1) <> '" + mark + "')"
+	unawareServers = "EXISTS (SELECT 1 FROM keelson.reader WHERE left(instance, 1) <> '" + mark + "')"
 
 	// fromMarker finds the newest version of the marker first, like newestHead. With an equality, the planner would ignore the order.
 	fromMarker = " FROM keelson.reader WHERE instance BETWEEN '" + mark + "' AND '" + mark + "' ORDER BY instance DESC LIMIT 1"
@@ -50,7 +58,7 @@ const (
 			UPDATE keelson.reader SET seq = $1::bigint FROM found WHERE instance = '` + mark + `' AND (seq < $1::bigint OR marked > head)
 		), created AS (
 			INSERT INTO keelson.reader (instance, seq, at) SELECT '` + mark + `', head, 'epoch' FROM found
-			WHERE CASE WHEN marked IS NULL AND head = $1::bigint THEN NOT ` + olderServers + ` END
+			WHERE CASE WHEN marked IS NULL AND head = $1::bigint THEN NOT ` + unawareServers + ` END
 			ON CONFLICT DO NOTHING
 		)
 		SELECT ` + unawaited
@@ -76,9 +84,9 @@ func (l *Log) checkFlushes(ctx context.Context, c *pgx.Conn) error {
 	return err
 }
 
-// noteOlderServers records the result of a report.
-func (l *Log) noteOlderServers(found bool) {
-	if was := l.besideOlder.Swap(found); was == found || !l.flushes {
+// noteUnawareServers records the result of a report.
+func (l *Log) noteUnawareServers(found bool) {
+	if was := l.besideUnaware.Swap(found); was == found || !l.flushes {
 		return
 	}
 	if found {
@@ -97,7 +105,7 @@ func (l *Log) noteFlushError(err error) {
 }
 
 // sharesFsyncs reports whether appends may skip the wait. The database has the last word: see skipWait.
-func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideOlder.Load() && !l.denied.Load() }
+func (l *Log) sharesFsyncs() bool { return l.flushes && !l.besideUnaware.Load() && !l.denied.Load() }
 
 func (c conn) raiseMarker(ctx context.Context, p logstate.Place) error {
 	if !c.l.flushes {

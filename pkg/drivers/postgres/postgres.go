@@ -54,10 +54,10 @@ type Log struct {
 	listening atomic.Bool
 	notifier  notifier
 
-	flushes     bool        // it knows provisional batches; set by Open
-	besideOlder atomic.Bool // another instance does not
-	denied      atomic.Bool // the role has lost the right to flush
-	commitTimes commitTimes
+	flushes       bool        // it knows provisional batches; set by Open
+	besideUnaware atomic.Bool // another instance does not
+	denied        atomic.Bool // the role has lost the right to flush
+	commitTimes   commitTimes
 
 	dropped atomic.Pointer[time.Time] // when a connection was last lost; nil once no commit from before waits: see stall.go
 }
