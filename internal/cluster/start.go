@@ -151,7 +151,7 @@ func (n *Node) listen(ctx context.Context) error {
 }
 
 // Open implements driver.Backend.
-func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
+func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Opened, error) {
 	opt := raftlog.Options{
 		Dir:               n.dir,
 		WALDir:            n.set.WALDir,
@@ -173,43 +173,39 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 	starting := !n.opened
 	if starting {
 		if err := n.force(ctx, opt); err != nil {
-			return nil, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
+			return driver.Opened{}, withRescue(fmt.Errorf("--force-new-cluster: %w", err))
 		}
 		if err := checkRemoved(n.dir); err != nil {
-			return nil, err
+			return driver.Opened{}, err
 		}
 		n.opened = true
 	}
 	log, err := openWhenSpace(ctx, opt)
 	if err != nil {
-		return nil, withRescue(err)
+		return driver.Opened{}, withRescue(err)
 	}
 	if starting {
 		if err := n.relocator.checkMoved(ctx, log); err != nil {
-			return nil, errors.Join(err, log.Close())
+			return driver.Opened{}, errors.Join(err, log.Close())
 		}
 	}
 	if len(log.Members().Members) == 0 {
 		if n.joined == nil {
 			if err := n.join(ctx); err != nil {
-				return nil, errors.Join(err, log.Close())
+				return driver.Opened{}, errors.Join(err, log.Close())
 			}
 		}
 		n.connect(raftlog.Members{Members: n.joined})
 	}
 	id, err := log.StoredClusterID(ctx)
 	if err != nil {
-		return nil, errors.Join(err, log.Close())
+		return driver.Opened{}, errors.Join(err, log.Close())
 	}
-	n.cfg.ReportClusterID(cmp.Or(id, n.id.Cluster))
 	if err := etcddir.Mark(n.dir); err != nil {
 		n.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
 	n.peers.Use(log)
-	if n.cfg.OnPipeline != nil {
-		n.cfg.OnPipeline(log.Pipeline())
-	}
-	return &nodeLog{Log: log, node: n}, nil
+	return driver.Opened{Log: &nodeLog{Log: log, node: n}, Appends: driver.Appends{Pipeline: log.Pipeline()}, ClusterID: cmp.Or(id, n.id.Cluster)}, nil
 }
 
 // openWhenSpace opens the log, and waits while the disk is full.

@@ -10,14 +10,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/auth"
-	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/share"
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
-	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/lease/duty"
 	"github.com/keelson-io/keelson/internal/purge/purger"
@@ -44,7 +42,7 @@ type backend struct {
 
 	history *archive.Archive // nil: it is turned off, or the datastore has none
 
-	appends service.Appends // of the newest log; it belongs to keep while that runs
+	clusterID atomic.Uint64 // of the data that was opened last
 
 	judge duty.Judge // belongs to the running generation
 
@@ -89,9 +87,6 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 		commits: newCommitMetrics(), compactions: newCompactionMetrics(), responses: newResponseBudget(set), open: newConnectionBudget(set),
 	}
 	b.judge.Actions = set.actions
-	set.data.OnTurns = func(turns eventlog.TurnFunc) { b.appends.Turns = turns }
-	set.data.OnRebase = func(f rebase.Func) { b.appends.Rebased = f }
-	set.data.OnPipeline = func(p pipeline.Log) { b.appends.Pipeline = p }
 	var err error
 	if b.data, err = set.place.Open(ctx, &set.data, b); err != nil {
 		return nil, err
@@ -102,11 +97,11 @@ func openBackend(ctx context.Context, set *settings) (*backend, error) {
 	}
 	b.history = b.newHistory()
 	b.purges = b.newPurgeServer()
-	log, err := b.data.Open(ctx, nil)
+	opened, err := b.data.Open(ctx, nil)
 	if err != nil {
 		return nil, errors.Join(err, b.data.Close())
 	}
-	b.now.Store(&moment{generation: b.newGeneration(log), next: make(chan struct{})})
+	b.now.Store(&moment{generation: b.newGeneration(opened), next: make(chan struct{})})
 	return b, nil
 }
 
@@ -301,11 +296,11 @@ func (b *backend) reopen(ctx context.Context, g *generation, cause error, wait *
 
 // openAgain opens and loads the data that g had.
 func (b *backend) openAgain(ctx context.Context, g *generation) (*generation, error) {
-	log, err := b.data.Open(ctx, g.data)
+	opened, err := b.data.Open(ctx, g.data)
 	if err != nil {
 		return nil, err
 	}
-	next := b.newGeneration(log)
+	next := b.newGeneration(opened)
 	if err := next.load(ctx); err != nil {
 		return nil, errors.Join(err, next.stop())
 	}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sirupsen/logrus"
@@ -20,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/outbox"
 	"github.com/keelson-io/keelson/internal/base/startup"
-	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/gateway"
@@ -30,8 +28,6 @@ import (
 
 // Server is a running keelson.
 type Server struct {
-	clusterID atomic.Uint64 // of the data that was opened last
-
 	set *settings
 	log *logrus.Entry
 
@@ -186,8 +182,6 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 
 	// Open the data before the addresses: its lock says whether a socket in the data directory may be replaced.
-	s.clusterID.Store(clusterid.Legacy) // for datastores that store none
-	s.set.data.OnClusterID = s.clusterID.Store
 	s.set.data.LocalClients = !slices.ContainsFunc(slices.Concat(s.set.client, s.set.http), func(u endpoint.URL) bool { return u.Network() != "unix" })
 	startup.Wait(ctx, "opening "+s.set.place.String())
 	stop = s.explainWaits(ctx, health.WaitingHeader, reason)

@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/lease"
 	"github.com/keelson-io/keelson/internal/purge/purger"
@@ -24,8 +26,9 @@ import (
 type generation struct {
 	backend *backend
 
-	data   driver.Log
-	losses int // how often the database had lost writes before this generation; fixed before it serves
+	data    driver.Log
+	appends driver.Appends
+	losses  int // how often the database had lost writes before this generation; fixed before it serves
 
 	// Made by load.
 	store  *store.Store
@@ -44,8 +47,9 @@ type generation struct {
 	stopErr  error
 }
 
-func (b *backend) newGeneration(data driver.Log) *generation {
-	return &generation{backend: b, data: data, failed: make(chan error, 1), purger: b.purges.NewPurger(data)}
+func (b *backend) newGeneration(o driver.Opened) *generation {
+	b.clusterID.Store(cmp.Or(o.ClusterID, clusterid.Legacy))
+	return &generation{backend: b, data: o.Log, appends: o.Appends, failed: make(chan error, 1), purger: b.purges.NewPurger(o.Log)}
 }
 
 // sharedOf returns log as a shared log, or nil if only this server appends to it.
@@ -58,7 +62,7 @@ func sharedOf(log driver.Log) driver.SharedLog {
 func (g *generation) load(ctx context.Context) error {
 	start := time.Now()
 	b := g.backend
-	log, appends := b.set.backups.Tap(g.data, b.appends)
+	log, appends := b.set.backups.Tap(g.data, g.appends)
 	var syncLog func(context.Context, eventlog.Position) error
 	if log, ok := g.data.(driver.LazyLog); ok && b.set.LazySync > 0 {
 		syncLog = b.timedSync(log)

@@ -20,7 +20,7 @@ import (
 func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	b := s.backend
 	p := &health.Reporter{
-		Datastore: "sqlite", ClusterID: s.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
+		Datastore: "sqlite", ClusterID: b.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
 		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal, Describe: s.describeProtection,
 		Progress: b.progress,
 		Self:     health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},

@@ -53,7 +53,7 @@ func (s *Server) build() error {
 		CheckJobs:            s.backend.jobs.Check,
 		CheckWrites:          s.backend.checkWrites,
 		WritesRefused:        s.writesRefused,
-		ClientClusterID:      s.clusterID.Load,
+		ClientClusterID:      s.backend.clusterID.Load,
 		MemberID:             s.backend.memberID,
 		Name:                 set.Name,
 		ClientURLs:           s.advertise,

@@ -14,8 +14,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
-	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -26,15 +24,8 @@ import (
 // tapBytes is the memory for batches that are not shipped yet.
 const tapBytes = 16 << 20
 
-// Appends are the ways to append to a log besides its own method. Each may be nil, and Rebased needs a Pipeline.
-type Appends struct {
-	Turns    eventlog.TurnFunc
-	Rebased  rebase.Func
-	Pipeline pipeline.Log
-}
-
 // Tap returns the log that the store of a new generation must use, and how it must append.
-func (s *Service) Tap(log eventlog.Log, appends Appends) (eventlog.Log, Appends) {
+func (s *Service) Tap(log eventlog.Log, appends driver.Appends) (eventlog.Log, driver.Appends) {
 	if s.logStore == nil {
 		return log, appends
 	}

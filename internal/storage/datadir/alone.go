@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -41,19 +39,18 @@ func newAlone(dir string, cfg *driver.Config, server driver.Server) *alone {
 }
 
 // Open implements driver.Backend.
-func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
+func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Opened, error) {
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: a.dir, Logger: a.log, Space: a.space})
 	if errors.Is(err, sqlite.ErrLocked) {
-		return nil, fmt.Errorf("%w: stop that process or choose another --data-dir", err)
+		return driver.Opened{}, fmt.Errorf("%w: stop that process or choose another --data-dir", err)
 	}
 	if err != nil {
-		return nil, a.adviseRepair(err)
+		return driver.Opened{}, a.adviseRepair(err)
 	}
 	id, err := log.ClusterID(ctx, a.cfg.NewClusterID())
 	if err != nil {
-		return nil, errors.Join(a.adviseRepair(err), log.Close())
+		return driver.Opened{}, errors.Join(a.adviseRepair(err), log.Close())
 	}
-	a.cfg.ReportClusterID(cmp.Or(id, clusterid.Legacy))
 	if err := etcddir.Mark(a.dir); err != nil {
 		a.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
@@ -63,7 +60,7 @@ func (a *alone) Open(ctx context.Context, _ driver.Log) (driver.Log, error) {
 			a.log.WithError(err).Warn("--lazy-sync is off until the next start: every write waits for the disk")
 		}
 	}
-	return &aloneLog{Journaled: journaled, store: a}, nil
+	return driver.Opened{Log: &aloneLog{Journaled: journaled, store: a}, ClusterID: id}, nil
 }
 
 // adviseRepair adds the repair command to damage, unless the driver has said what to run.

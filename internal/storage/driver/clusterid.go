@@ -27,10 +27,3 @@ func (c *Config) ImportClusterID() uint64 {
 	}
 	return c.NewClusterID()
 }
-
-// ReportClusterID calls OnClusterID, if it is set.
-func (c *Config) ReportClusterID(id uint64) {
-	if c.OnClusterID != nil {
-		c.OnClusterID(id)
-	}
-}

@@ -82,18 +82,6 @@ type Config struct {
 	// S3 has the settings for a witness in a bucket.
 	S3 s3config.Options
 
-	// OnClusterID, if set, receives the cluster ID of the data from each Backend.Open. The ID
-	// can change with the data: after a restore, or when a new node receives the database.
-	OnClusterID func(uint64)
-
-	// OnTurns, if set, receives from each Backend.Open of a shared database the way to append to
-	// the new log under contention.
-	OnTurns func(eventlog.TurnFunc)
-	// OnRebase is the same for a database that can rebase batches.
-	OnRebase func(rebase.Func)
-	// OnPipeline is the same for a log that can take a batch before the one before it is durable.
-	OnPipeline func(pipeline.Log)
-
 	// ImportName, if set, is the Log.Name of the data that Offline.Target writes. It records the
 	// origin of restored data, which cannot take over that origin's continuous backup without it.
 	ImportName string
@@ -121,14 +109,14 @@ func (c *Config) ReportWait(ctx context.Context, why error) {
 	}
 }
 
-// Eraser is the Log of a node, which can erase its Raft log. Log is released, so it cannot gain this method.
+// Eraser is the Log of a node, which can erase its Raft log.
 type Eraser interface{ EraseApplied(context.Context) error }
 
 // Backend is a location that a server has opened.
 type Backend interface {
 	// Open opens the log; the caller loads it. before is the log that was loaded last,
 	// which has failed and is closed. It is nil at first.
-	Open(ctx context.Context, before Log) (Log, error)
+	Open(ctx context.Context, before Log) (Opened, error)
 
 	// Run does the work that is needed besides the log, until ctx ends.
 	Run(ctx context.Context)
@@ -146,6 +134,23 @@ type Backend interface {
 
 	// Close ends everything except the log, which the caller has closed before.
 	Close() error
+}
+
+// Opened is the result of Backend.Open.
+type Opened struct {
+	Log     Log
+	Appends Appends
+
+	// ClusterID is 0 if the data has none. It can change with the data: after a restore, or when a new node receives the database.
+	ClusterID uint64
+}
+
+// Appends are the ways to append to a log besides its own method. Each may be nil.
+type Appends struct {
+	Turns   eventlog.TurnFunc // under contention on a shared database
+	Rebased rebase.Func       // it needs a Pipeline
+	// Pipeline takes a batch before the previous one is durable. The batches of Turns and Rebased are then provisional.
+	Pipeline pipeline.Log
 }
 
 // Log is the log of a datastore.

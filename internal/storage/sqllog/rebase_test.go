@@ -42,18 +42,14 @@ func (d database) loadRebasing(t *testing.T, url string) (log driver.Log, append
 
 func (d database) loadPipelined(t *testing.T, url string) (p pipelined) {
 	t.Helper()
-	backend, err := postgres.Place(url).Open(t.Context(), &driver.Config{
-		Logger:     sharedtest.Quiet(),
-		OnPipeline: func(pipe pipeline.Log) { p.pipe = pipe },
-		OnTurns:    func(f eventlog.TurnFunc) { p.turn = f },
-		OnRebase:   func(f rebase.Func) { p.rebased = f },
-	}, nil)
+	backend, err := postgres.Place(url).Open(t.Context(), &driver.Config{Logger: sharedtest.Quiet()}, nil)
 	testaid.Must(t, err)
 	patient, err := d.open(url, sharedtest.Quiet()) // for its timeout
 	testaid.Must(t, err)
 	testaid.Must(t, patient.Close())
-	p.Log, err = backend.Open(t.Context(), patient.(driver.Log))
+	opened, err := backend.Open(t.Context(), patient.(driver.Log))
 	testaid.Must(t, err)
+	p.Log, p.pipe, p.turn, p.rebased = opened.Log, opened.Appends.Pipeline, opened.Appends.Turns, opened.Appends.Rebased
 	t.Cleanup(func() { _ = p.Close() })
 	sharedtest.Load(t, p.Log)
 	return p

@@ -151,8 +151,9 @@ func TestLostClusterID(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		backend, err := (&pair{database: d}).location(d.url(d.name)).Open(t.Context(), &driver.Config{Logger: testaid.NoLog()}, nil)
 		testaid.Must(t, err)
-		log, err := backend.Open(t.Context(), nil)
+		opened, err := backend.Open(t.Context(), nil)
 		testaid.Must(t, err)
+		log := opened.Log
 		defer log.Close()
 		d.exec(t, pick(d, "UPDATE NAME.name SET cluster_id = ''", "UPDATE NAME.keelson_name SET name = '' WHERE id = 2"))
 		if _, err := log.Load(t.Context(), func(*eventlog.Record) error { return nil }); err == nil {

@@ -94,8 +94,8 @@ type store struct {
 }
 
 // Open implements driver.Backend.
-func (s *store) Open(context.Context, driver.Log) (driver.Log, error) {
-	return log{Log: s.disk.Open(nil), name: s.name}, nil
+func (s *store) Open(context.Context, driver.Log) (driver.Opened, error) {
+	return driver.Opened{Log: log{Log: s.disk.Open(nil), name: s.name}}, nil
 }
 
 // log is a log that does not fail.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
@@ -63,7 +62,7 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
 			return l.core.ClusterID(ctx, initial)
 		},
-		Turns:      func(l *Log) eventlog.TurnFunc { return l.AppendInTurn },
+		Appends:    func(l *Log) driver.Appends { return driver.Appends{Turns: l.AppendInTurn} },
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil

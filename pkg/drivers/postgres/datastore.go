@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
-	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
@@ -66,9 +63,10 @@ func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server)
 		ClusterID: func(l *Log, ctx context.Context, initial uint64) (uint64, error) {
 			return l.core.ClusterID(ctx, initial)
 		},
-		Turns:      func(l *Log) eventlog.TurnFunc { return l.pipeline().SendInTurn },
-		Rebase:     func(l *Log) rebase.Func { return l.pipeline().SendRebased },
-		Pipeline:   func(l *Log) pipeline.Log { return l.pipeline() },
+		Appends: func(l *Log) driver.Appends {
+			p := l.pipeline()
+			return driver.Appends{Turns: p.SendInTurn, Rebased: p.SendRebased, Pipeline: p}
+		},
 		Config:     cfg,
 		Collectors: metrics(func() Stats { return server.Now().Log.(*Log).Stats() }),
 	}, nil
