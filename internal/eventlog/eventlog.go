@@ -317,7 +317,7 @@ type Log interface {
 
 	// Defragment gives freed space back to the operating system or database.
 	// Append may wait for it.
-	Defragment(ctx context.Context) error
+	Defragment(ctx context.Context, c Cleanup) error
 
 	// Close releases everything. What was acknowledged stays durable. Later calls return
 	// ErrClosed.
@@ -334,3 +334,13 @@ type Log interface {
 // The call counts as an Append, and returns its errors or that of build. After ErrStale, use
 // Tail and Append once before the next call.
 type TurnFunc func(ctx context.Context, after Position, build func(missed []Batch) (*Batch, error)) error
+
+// Cleanup says how much Log.Defragment must do.
+type Cleanup int
+
+const (
+	// Erase also overwrites the remains of deleted values, where the datastore can. That needs disk space, and frees none.
+	Erase Cleanup = iota
+	// FreeSpace may leave those remains.
+	FreeSpace
+)

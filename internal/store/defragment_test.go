@@ -15,7 +15,7 @@ type undefragmentable struct {
 	err error
 }
 
-func (l undefragmentable) Defragment(context.Context) error { return l.err }
+func (l undefragmentable) Defragment(context.Context, eventlog.Cleanup) error { return l.err }
 
 // TestDefragmentCause: a refused defragmentation is not ErrUnavailable, which clients see
 // as "no leader".

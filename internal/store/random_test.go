@@ -281,7 +281,8 @@ func (w *world) stream(s *Store, r *pb.RangeRequest) (proto.Message, error) {
 		return nil, err
 	}
 	merged := &pb.RangeResponse{}
-	err := s.RangeStream(context.Background(), r, func(chunk *pb.RangeResponse) error {
+	err := s.RangeStream(context.Background(), r, func(chunk *pb.RangeResponse, pairs Pairs) error {
+		chunk.Kvs = pairs.Messages()
 		if merged.Header != nil {
 			w.Fatalf("stream %v: a chunk after the one with the header", r)
 		}

@@ -553,7 +553,7 @@ func (s *Store) Defragment(ctx context.Context) error {
 	if err := s.deleter.wait(ctx, s.current().compacted); err != nil {
 		return err
 	}
-	err := s.log.Defragment(ctx)
+	err := s.log.Defragment(ctx, eventlog.Erase)
 	if err == nil {
 		return nil
 	}

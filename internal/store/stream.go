@@ -27,35 +27,19 @@ const (
 	pairMemory     = 256 // besides the key and the value, as the server counts it
 )
 
-type chunkPairsKey struct{}
-
-// WithChunkPairs returns a context in which RangeStream leaves the pairs out of its chunks,
-// and stores them in *pairs before it calls send. The caller may release them.
-func WithChunkPairs(ctx context.Context, pairs *Pairs) context.Context {
-	return context.WithValue(ctx, chunkPairsKey{}, pairs)
-}
-
-// RangeStream answers r in chunks, and hands each to send. An error of send ends the
-// stream and is returned. All chunks are of one revision. Only the last one has a
+// RangeStream answers r in chunks, and hands each to send, which may release its pairs. An error
+// of send ends the stream and is returned. All chunks are of one revision. Only the last one has a
 // header, more and count. Merged, the chunks are what Range would have answered. r must
 // have no sort order of its own and no filters. A sort target without an order gives a
 // single chunk: etcd accepts it too, but then returns some keys twice and others not at
 // all. There is no fence. With Options.Patient, the chunks after the first wait for an unavailable log.
-func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
-	sendChunk := func(resp *pb.RangeResponse, pairs Pairs) error {
-		if out, ok := ctx.Value(chunkPairsKey{}).(*Pairs); ok {
-			*out = pairs
-		} else {
-			resp.Kvs = pairs.Messages()
-		}
-		return send(resp)
-	}
+func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*pb.RangeResponse, Pairs) error) error {
 	if r.CountOnly || r.SortTarget != pb.RangeRequest_KEY {
 		resp, pairs, err := s.RangePairs(ctx, r)
 		if err != nil {
 			return err
 		}
-		return sendChunk(resp, pairs)
+		return send(resp, pairs)
 	}
 	left := r.Limit
 	if left <= 0 {
@@ -88,7 +72,7 @@ func (s *Store) RangeStream(ctx context.Context, r *pb.RangeRequest, send func(*
 		if last {
 			out.Header, out.More, out.Count = header, resp.More, total
 		}
-		if err := sendChunk(out, pairs); err != nil || last {
+		if err := send(out, pairs); err != nil || last {
 			return err
 		}
 		// gRPC may still encode the chunk, so its request must not change.

@@ -53,7 +53,8 @@ func TestStreamOutlastsOutage(t *testing.T) {
 				defer cancel()
 			}
 			defer time.AfterFunc(c.outage-time.Millisecond, func() { l.away.Store(false) }).Stop()
-			err := f.RangeStream(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, func(chunk *pb.RangeResponse) error {
+			err := f.RangeStream(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, func(chunk *pb.RangeResponse, pairs Pairs) error {
+				chunk.Kvs = pairs.Messages()
 				l.away.Store(got == 0)
 				got += len(chunk.Kvs)
 				return nil

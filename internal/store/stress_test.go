@@ -129,7 +129,8 @@ func checkPairs(ctx context.Context, s *Store, r *pb.RangeRequest) error {
 		again.Revision = resp.Header.Revision
 	}
 	merged := &pb.RangeResponse{}
-	err = s.RangeStream(ctx, again, func(chunk *pb.RangeResponse) error {
+	err = s.RangeStream(ctx, again, func(chunk *pb.RangeResponse, pairs Pairs) error {
+		chunk.Kvs = pairs.Messages()
 		proto.Merge(merged, chunk)
 		return nil
 	})
@@ -150,7 +151,8 @@ func TestStreamIsOfOneRevision(t *testing.T) {
 		f.put(fmt.Sprintf("k%02d", i), "old")
 	}
 	chunks, keys := 0, 0
-	err := f.RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, func(chunk *pb.RangeResponse) error {
+	err := f.RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, func(chunk *pb.RangeResponse, pairs Pairs) error {
+		chunk.Kvs = pairs.Messages()
 		for _, kv := range chunk.Kvs {
 			if string(kv.Value) != "old" || kv.Version != 1 {
 				t.Errorf("chunk %d: %v", chunks, kv)

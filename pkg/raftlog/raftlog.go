@@ -560,9 +560,9 @@ func (l *Log) Size() eventlog.Size { return l.behind.Size() }
 func (l *Log) LocalStats() sqlite.Stats { return l.local.Stats() }
 
 // Defragment implements eventlog.Log, on this node.
-func (l *Log) Defragment(ctx context.Context) error {
+func (l *Log) Defragment(ctx context.Context, c eventlog.Cleanup) error {
 	if err := l.check(); err != nil {
 		return err
 	}
-	return l.local.Defragment(ctx)
+	return l.local.Defragment(ctx, c)
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // Unlike etcd, keelson refuses to turn authentication on if that would lock out a kube-apiserver, or leave the
@@ -115,8 +116,8 @@ func (s *Server) expectAPIServers() {
 // holdsKubernetes reports whether a kube-apiserver has written to the data. It reads all keys, since any prefix is possible.
 func (s *Server) holdsKubernetes(ctx context.Context) (found bool, err error) {
 	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}
-	err = s.data.Newest().Store.RangeStream(auth.Internal(ctx), all, func(chunk *pb.RangeResponse) error {
-		found = found || slices.ContainsFunc(chunk.Kvs, func(kv *mvccpb.KeyValue) bool { return isAPIServerKey(kv.Key) })
+	err = s.data.Newest().Store.RangeStream(auth.Internal(ctx), all, func(_ *pb.RangeResponse, pairs store.Pairs) error {
+		found = found || slices.ContainsFunc(pairs.Messages(), func(kv *mvccpb.KeyValue) bool { return isAPIServerKey(kv.Key) })
 		return ctx.Err()
 	})
 	return found, err

@@ -42,7 +42,7 @@ func (f failingStore) RangePairs(ctx context.Context, r *pb.RangeRequest) (*pb.R
 	return nil, store.Pairs{}, f.fail(ctx)
 }
 
-func (f failingStore) RangeStream(ctx context.Context, _ *pb.RangeRequest, _ func(*pb.RangeResponse) error) error {
+func (f failingStore) RangeStream(ctx context.Context, _ *pb.RangeRequest, _ func(*pb.RangeResponse, store.Pairs) error) error {
 	return f.fail(ctx)
 }
 

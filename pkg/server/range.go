@@ -130,17 +130,15 @@ func (s *kvServer) sendChunks(r *pb.RangeRequest, stream pb.KV_RangeStreamServer
 	sendUncompressed(ctx)
 	h := &reservation{} // of the chunk that is being read
 	defer h.release()
-	var pairs store.Pairs
 	queued := func(size int) func() {
 		sent.bytes += size
 		return s.watchUnread(ctx, r.Key, int64(size))
 	}
-	err = g.Store.RangeStream(store.WithChunkPairs(context.WithValue(ctx, reservationKey{}, h), &pairs), r, func(resp *pb.RangeResponse) error {
+	err = g.Store.RangeStream(context.WithValue(ctx, reservationKey{}, h), r, func(resp *pb.RangeResponse, pairs store.Pairs) error {
 		if resp.Header != nil {
 			s.fillHeader(resp.Header)
 		}
 		chunk := &pb.RangeStreamResponse{RangeResponse: resp}
-		defer func() { pairs = store.Pairs{} }() // or a stream that waits for memory would keep these values
 		sent.pairs += int64(pairs.Len())
 		defer func(start time.Time) { sent.waited += time.Since(start) }(time.Now())
 		// SendMsg only queues the chunk, which holds its memory until it is sent.

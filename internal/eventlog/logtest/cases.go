@@ -248,7 +248,7 @@ func testDefragment(t *testing.T, h Harness) {
 		seqs = append(seqs, seq)
 	}
 	s.compact(seqs...)
-	if err := s.log.Defragment(context.Background()); err != nil {
+	if err := s.log.Defragment(context.Background(), eventlog.Erase); err != nil {
 		t.Fatalf("Defragment: %v", err)
 	}
 	if size := s.log.Size(); size.InUse >= full.InUse || size.Total > full.Total {
@@ -337,7 +337,7 @@ func testCancelled(t *testing.T, h Harness) {
 	expect("Tail", err)
 	_, err = s.log.Values(ctx, []int64{1}, nil)
 	expect("Values", err)
-	expect("Defragment", s.log.Defragment(ctx))
+	expect("Defragment", s.log.Defragment(ctx, eventlog.Erase))
 	s.check()
 	if expect("Compact", s.log.Compact(ctx, []int64{1})) {
 		s.model.compact(1)
@@ -365,7 +365,7 @@ func testClosed(t *testing.T, h Harness) {
 		"Values":     values,
 		"Load":       load,
 		"Compact":    s.log.Compact(ctx, []int64{1}),
-		"Defragment": s.log.Defragment(ctx),
+		"Defragment": s.log.Defragment(ctx, eventlog.Erase),
 	} {
 		if !errors.Is(err, eventlog.ErrClosed) {
 			t.Errorf("%s after Close: %v, want ErrClosed", method, err)

@@ -159,7 +159,7 @@ func testScanHolds(t *testing.T, h Harness) {
 	}
 	done := make(chan error, 3)
 	go func() { done <- s.log.Compact(context.Background(), seqs) }()
-	go func() { done <- s.log.Defragment(context.Background()) }()
+	go func() { done <- s.log.Defragment(context.Background(), eventlog.Erase) }()
 	go func() {
 		other, err := s.log.Scan(context.Background(), func(eventlog.Position) (int64, error) { return 1, nil })
 		if err == nil {

@@ -331,7 +331,7 @@ func (l *Log) Size() eventlog.Size {
 func size(r eventlog.Record) int64 { return int64(len(r.Key) + len(r.Value)) }
 
 // Defragment implements eventlog.Log. There is nothing to give back.
-func (l *Log) Defragment(ctx context.Context) error { return l.check(ctx) }
+func (l *Log) Defragment(ctx context.Context, _ eventlog.Cleanup) error { return l.check(ctx) }
 
 // Close implements eventlog.Log. The Disk stays.
 func (l *Log) Close() error {

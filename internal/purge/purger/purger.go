@@ -21,6 +21,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/pack"
@@ -309,7 +310,7 @@ func (p *Purger) eraseLog(ctx context.Context, newest purge.Purge) error {
 			return err
 		}
 	}
-	if err := p.data.Defragment(ctx); err != nil {
+	if err := p.data.Defragment(ctx, eventlog.Erase); err != nil {
 		return err
 	}
 	p.server.Log.WithField("revision", newest.Recorded).Info("purged values were erased from the data")

@@ -8,7 +8,6 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/storage/defrag"
 )
 
 // Reclaim starts only if it can free at least reclaimBytes: it has to write, too. If it
@@ -26,9 +25,9 @@ func Reclaim(server Server, log *logrus.Entry) func(context.Context) {
 		if size := now.Log.Size(); now.Phase != Serving || size.Total-size.InUse < reclaimBytes {
 			return
 		}
-		bounded, cancel := context.WithTimeout(defrag.SpaceOnly(ctx), reclaimTime)
+		bounded, cancel := context.WithTimeout(ctx, reclaimTime)
 		defer cancel()
-		if err := now.Log.Defragment(bounded); err != nil && !errors.Is(err, eventlog.ErrFull) && bounded.Err() == nil { // the watch reports a full disk itself
+		if err := now.Log.Defragment(bounded, eventlog.FreeSpace); err != nil && !errors.Is(err, eventlog.ErrFull) && bounded.Err() == nil { // the watch reports a full disk itself
 			log.WithError(err).Warn("the disk is full, and the database cannot release its unused space; retrying")
 		}
 	}

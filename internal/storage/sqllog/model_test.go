@@ -73,7 +73,7 @@ type modelServer struct {
 // modelLog completes a log.
 type modelLog struct{ *sqllog.Log }
 
-func (modelLog) Defragment(context.Context) error { return nil }
+func (modelLog) Defragment(context.Context, eventlog.Cleanup) error { return nil }
 
 func (r *modelRun) newArchive() *archive.Archive {
 	opt := archive.Options{Retention: 24 * time.Hour, MaxBytes: 1 << 30, Shared: true, Logger: testaid.NoLog()}

@@ -98,7 +98,7 @@ func (*SnapshotLog) Compact(context.Context, []int64) error { return ErrReadOnly
 func (*SnapshotLog) Size() eventlog.Size { return eventlog.Size{} }
 
 // Defragment refuses.
-func (*SnapshotLog) Defragment(context.Context) error { return ErrReadOnly }
+func (*SnapshotLog) Defragment(context.Context, eventlog.Cleanup) error { return ErrReadOnly }
 
 // Close implements eventlog.Log.
 func (r *SnapshotLog) Close() error { return r.Reads.Close() }

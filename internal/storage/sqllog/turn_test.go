@@ -68,7 +68,7 @@ type instance struct {
 	before func() // is called before each Append, Tail and turn
 }
 
-func (in *instance) Defragment(context.Context) error { return errors.ErrUnsupported }
+func (in *instance) Defragment(context.Context, eventlog.Cleanup) error { return errors.ErrUnsupported }
 
 func (in *instance) Append(ctx context.Context, b *eventlog.Batch) error {
 	in.before()

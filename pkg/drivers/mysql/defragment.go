@@ -36,7 +36,7 @@ const (
 // for a moment at the start and the end; on other servers they wait for the whole rebuild.
 // Defragment waits for this instance's Scans. It fails while another transaction has the
 // table open, for example for a backup, because Append would have to wait for that too.
-func (l *Log) Defragment(ctx context.Context) error {
+func (l *Log) Defragment(ctx context.Context, _ eventlog.Cleanup) error {
 	if err := l.core.Ready(ctx); err != nil {
 		return err
 	}

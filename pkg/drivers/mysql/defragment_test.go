@@ -27,14 +27,14 @@ func TestDefragment(t *testing.T) {
 	}
 	defer log.Close()
 	if !server.IsMariaDB() {
-		if err := log.Defragment(t.Context()); err == nil || !strings.Contains(err.Error(), "ALTER and CREATE") {
+		if err := log.Defragment(t.Context(), eventlog.Erase); err == nil || !strings.Contains(err.Error(), "ALTER and CREATE") {
 			t.Errorf("without the privileges: %v", err)
 		}
 		execSQL(t, "GRANT ALTER, CREATE ON "+database(t.Name())+".* TO tidy")
 	}
 
 	release := suite.Server.HoldHead(t, t.Name())
-	err = log.Defragment(t.Context())
+	err = log.Defragment(t.Context(), eventlog.Erase)
 	release()
 	if !errors.Is(err, mysql.ErrUnavailable) || !strings.Contains(err.Error(), "another transaction has it open") {
 		t.Errorf("while the table is in use: %v", err)
@@ -44,7 +44,7 @@ func TestDefragment(t *testing.T) {
 		for _, name := range []string{"innodb_optimize_fulltext_only", "innodb_defragment"} {
 			advice := "SET GLOBAL " + name + " = OFF"
 			execSQL(t, "SET GLOBAL "+name+" = ON")
-			if err := log.Defragment(t.Context()); err == nil || !strings.HasSuffix(err.Error(), advice) {
+			if err := log.Defragment(t.Context(), eventlog.Erase); err == nil || !strings.HasSuffix(err.Error(), advice) {
 				t.Errorf("with %s, OPTIMIZE frees nothing: %v", name, err)
 			}
 			execSQL(t, advice)
@@ -54,13 +54,13 @@ func TestDefragment(t *testing.T) {
 
 	const perTable = "SET GLOBAL innodb_file_per_table = ON"
 	execSQL(t, "SET GLOBAL innodb_file_per_table = OFF")
-	if err := log.Defragment(t.Context()); err == nil || !strings.HasSuffix(err.Error(), perTable) {
+	if err := log.Defragment(t.Context(), eventlog.Erase); err == nil || !strings.HasSuffix(err.Error(), perTable) {
 		t.Errorf("a rebuild into the system tablespace: %v", err)
 	}
 	execSQL(t, perTable)
 
 	online, altered := globalStatus(t, "Com_optimize"), globalStatus(t, "Com_alter_table")
-	if err := log.Defragment(t.Context()); err != nil {
+	if err := log.Defragment(t.Context(), eventlog.Erase); err != nil {
 		t.Fatal(err)
 	}
 	if used := globalStatus(t, "Com_optimize") > online; used != server.IsMariaDB() {
@@ -88,7 +88,7 @@ func defragmentWithoutErrorRows(t *testing.T, log eventlog.Log) {
 	if _, err := db.Exec("LOCK TABLES keelson_log READ"); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.Defragment(t.Context()); !errors.Is(err, mysql.ErrUnavailable) {
+	if err := log.Defragment(t.Context(), eventlog.Erase); !errors.Is(err, mysql.ErrUnavailable) {
 		t.Errorf("while the table is locked: %v", err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const (
@@ -29,7 +31,7 @@ const (
 // free for new ones, and blocks nothing. The database returns space to the operating
 // system only from the end of the table. VACUUM FULL could return more, but it would lock
 // everybody out.
-func (l *Log) Defragment(ctx context.Context) error {
+func (l *Log) Defragment(ctx context.Context, _ eventlog.Cleanup) error {
 	if err := l.core.AcquireReader(ctx); err != nil {
 		return err
 	}

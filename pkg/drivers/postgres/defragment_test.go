@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
@@ -27,7 +28,7 @@ func TestDefragmentNotOwner(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	err = log.Defragment(t.Context())
+	err = log.Defragment(t.Context(), eventlog.Erase)
 	_, advice, ok := strings.Cut(fmt.Sprint(err), "as its owner "+pgtest.User+", run: ")
 	if !ok {
 		t.Fatalf("Defragment: %v", err)
@@ -64,12 +65,12 @@ func TestDefragmentTimeouts(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := make(chan error, 1)
-	go func() { done <- direct.Defragment(t.Context()) }()
+	go func() { done <- direct.Defragment(t.Context(), eventlog.Erase) }()
 	testaid.Eventually(t, "VACUUM waits for the lock", func() bool {
 		return len(done) > 0 || holds(t, "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = 'hurried' AND wait_event_type = 'Lock'")
 	})
 	// This one starts later, so the first has outlasted the timeout when it fails.
-	if err := pooled.Defragment(t.Context()); err == nil || !strings.Contains(err.Error(), "statement timeout") {
+	if err := pooled.Defragment(t.Context(), eventlog.Erase); err == nil || !strings.Contains(err.Error(), "statement timeout") {
 		t.Errorf("behind a pooler: %v", err)
 	}
 	if _, err := blocker.Exec(t.Context(), "COMMIT"); err != nil {

@@ -107,7 +107,7 @@ func TestNoSessionState(t *testing.T) {
 			head, _ := sharedtest.Load(t, log)
 			sharedtest.AppendPut(t, log, &head, "appended")
 			_, err = log.EndDeadSessions(ctx)
-			succeed(t, errors.Join(err, log.Defragment(ctx)))
+			succeed(t, errors.Join(err, log.Defragment(ctx, eventlog.Erase)))
 			if report, err := postgres.Place(at).Check(ctx, nil); err != nil || report.Keys != 2 {
 				t.Errorf("Check: %+v, %v", report, err)
 			}

@@ -40,7 +40,7 @@ func TestModes(t *testing.T) {
 			if err := log.Compact(context.Background(), []int64{1}); err != nil {
 				t.Fatal(err)
 			}
-			if err := log.Defragment(context.Background()); err != nil {
+			if err := log.Defragment(context.Background(), eventlog.Erase); err != nil {
 				t.Fatal(err)
 			}
 			if ok, err := log.RenewLease(context.Background(), 7, time.Minute); err != nil || !ok {

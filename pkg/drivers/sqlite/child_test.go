@@ -314,7 +314,7 @@ func childFull(dir string, size uint64) error {
 	_, tailErr := log.Tail(ctx, 0, 1)
 	_, valuesErr := log.Values(ctx, []int64{1}, nil)
 	_, headErr := log.Head(ctx)
-	for _, err := range []error{log.Append(ctx, &b), tailErr, valuesErr, headErr, log.Compact(ctx, nil), log.Defragment(ctx)} {
+	for _, err := range []error{log.Append(ctx, &b), tailErr, valuesErr, headErr, log.Compact(ctx, nil), log.Defragment(ctx, eventlog.Erase)} {
 		if !errors.Is(err, eventlog.ErrFailed) {
 			return fmt.Errorf("after the failure: %w, want ErrFailed", err)
 		}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/storage/defrag"
 )
 
 const (
@@ -369,13 +368,13 @@ func (l *Log) movePages(s freeLimit, more func() bool) error {
 
 // Defragment implements eventlog.Log. It removes all free pages, in small transactions,
 // truncates the database and the WAL, and erases the remains of deleted records (erase.go).
-func (l *Log) Defragment(ctx context.Context) error {
+func (l *Log) Defragment(ctx context.Context, c eventlog.Cleanup) error {
 	return l.exclusive(ctx, func() error {
 		if err := l.vacuum(ctx, freeLimit{0, 0}, func() bool { return true }); err != nil {
 			return err
 		}
 		// Space comes first: erasing needs some, and may be interrupted.
-		if _, err := l.truncateWAL(ctx); err != nil || defrag.IsSpaceOnly(ctx) {
+		if _, err := l.truncateWAL(ctx); err != nil || c == eventlog.FreeSpace {
 			return err
 		}
 		return l.erase(ctx)

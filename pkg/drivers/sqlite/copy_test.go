@@ -130,7 +130,7 @@ func testCopy(t *testing.T, random *mathrand.Rand) {
 		},
 		l.checkpointPassive,
 		l.RestartWAL,
-		func() error { return l.Defragment(t.Context()) },
+		func() error { return l.Defragment(t.Context(), eventlog.Erase) },
 	}
 	dir := t.TempDir()
 	var want []eventlog.Row

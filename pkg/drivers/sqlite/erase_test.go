@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/storage/defrag"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -88,7 +87,7 @@ func TestDefragmentErases(t *testing.T) {
 			dir := t.TempDir()
 			l := mustOpen(t, dir)
 			kept := churn(t, l, size[0], size[1])
-			succeeds(t, l.Defragment(defrag.SpaceOnly(t.Context())))
+			succeeds(t, l.Defragment(t.Context(), eventlog.FreeSpace))
 			if size[0] > 1 && withSecret(t, dir) == nil {
 				t.Fatal("freeing space has left nothing to erase")
 			}
@@ -108,7 +107,7 @@ func TestDefragmentErases(t *testing.T) {
 					}
 				}
 			})
-			err := l.Defragment(t.Context())
+			err := l.Defragment(t.Context(), eventlog.Erase)
 			stop()
 			writer.Wait()
 			succeeds(t, err)
@@ -148,7 +147,7 @@ func TestEraseJournal(t *testing.T) {
 	succeeds(t, l.Append(t.Context(), journal(bytes.Repeat([]byte(secret), 4000))))
 	succeeds(t, l.Compact(t.Context(), []int64{1}))
 	pending := journal(bytes.Repeat([]byte("public"), 1000)).Records[0]
-	succeeds(t, l.Defragment(t.Context()))
+	succeeds(t, l.Defragment(t.Context(), eventlog.Erase))
 	if found := withSecret(t, dir); found != nil {
 		t.Errorf("deleted values are in %v", found)
 	}
@@ -172,11 +171,11 @@ func TestEraseBesideReader(t *testing.T) {
 	churn(t, l, 1, 20)
 	shell, err := openMode("ro", l.path, "BEGIN", "SELECT count(*) FROM log")
 	succeeds(t, err)
-	if err := l.Defragment(t.Context()); !errors.Is(err, errReader) {
+	if err := l.Defragment(t.Context(), eventlog.Erase); !errors.Is(err, errReader) {
 		t.Errorf("Defragment beside a reader: %v", err)
 	}
 	succeeds(t, shell.close())
-	succeeds(t, l.Defragment(t.Context()))
+	succeeds(t, l.Defragment(t.Context(), eventlog.Erase))
 	if found := withSecret(t, dir); found != nil {
 		t.Errorf("deleted values are in %v", found)
 	}
@@ -193,7 +192,7 @@ func TestEraseForeignPages(t *testing.T) {
 	succeeds(t, shell.close())
 	l = mustOpen(t, dir)
 	defer l.Close()
-	if err := l.Defragment(t.Context()); !errors.Is(err, ErrForeign) {
+	if err := l.Defragment(t.Context(), eventlog.Erase); !errors.Is(err, ErrForeign) {
 		t.Errorf("Defragment: %v", err)
 	}
 	succeeds(t, l.Err())

@@ -66,7 +66,7 @@ var script = []step{
 	{"append beside a compaction", appendStep(1, 6000)},
 	{"append several beside a compaction", severalStep(200, 5000)},
 	{"compact what is left", func(s *session) error { return s.compact(s.model.doomed) }},
-	{"defragment", func(s *session) error { return s.log.Defragment(context.Background()) }},
+	{"defragment", func(s *session) error { return s.log.Defragment(context.Background(), eventlog.Erase) }},
 	{"append", appendStep(2, 5000)},
 	{"mark", appendStep(0, 0)},
 	{"compact", compactStep(func(seq int64) bool { return seq%2 == 0 })},
@@ -562,7 +562,7 @@ func (s *session) refuses(err error) error {
 	_, values := s.log.Values(ctx, []int64{1}, nil)
 	_, head := s.log.Head(ctx)
 	for i, err := range []error{
-		s.log.Append(ctx, m.next(1, 1)), tail, values, head, s.log.Compact(ctx, nil), s.log.Defragment(ctx), s.log.RestartWAL(),
+		s.log.Append(ctx, m.next(1, 1)), tail, values, head, s.log.Compact(ctx, nil), s.log.Defragment(ctx, eventlog.Erase), s.log.RestartWAL(),
 	} {
 		if !errors.Is(err, eventlog.ErrFailed) {
 			return fmt.Errorf("call %d after the failure: %w", i, err)

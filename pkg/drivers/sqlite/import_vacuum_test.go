@@ -67,7 +67,7 @@ func TestImportThenVacuum(t *testing.T) {
 	if err := l.Compact(t.Context(), freed); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Defragment(t.Context()); err != nil {
+	if err := l.Defragment(t.Context(), eventlog.Erase); err != nil {
 		t.Fatal(err)
 	}
 	if got := rowsOf(t, l); !reflect.DeepEqual(got, want) {

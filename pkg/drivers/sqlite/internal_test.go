@@ -223,7 +223,7 @@ func TestForeignReader(t *testing.T) {
 	if err := errors.Join(foreign.exec("COMMIT"), foreign.close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Defragment(context.Background()); err != nil {
+	if err := l.Defragment(context.Background(), eventlog.Erase); err != nil {
 		t.Fatalf("Defragment: %v", err)
 	}
 	if size := walSize(t, l); size != 0 {
@@ -339,7 +339,7 @@ func TestVacuum(t *testing.T) {
 	if s := l.Stats(); s.FreePages > minFreePages || s.FreePages < minFreePages/2 || s.Pages*pageSize > full/4 {
 		t.Fatalf("%d of %d pages are free", s.FreePages, s.Pages)
 	}
-	if err := l.Defragment(context.Background()); err != nil {
+	if err := l.Defragment(context.Background(), eventlog.Erase); err != nil {
 		t.Fatalf("Defragment: %v", err)
 	}
 	if s := l.Stats(); s.FreePages != 0 || s.WALBytes != 0 {
@@ -724,7 +724,7 @@ func TestCloseUnderLoad(t *testing.T) {
 	loop(func() error { _, err := l.Tail(ctx, 0, 10); return notCompacted(err) })
 	loop(func() error { _, err := l.Values(ctx, []int64{200}, nil); return err })
 	loop(func() error { return l.Compact(ctx, []int64{7}) })
-	loop(func() error { return l.Defragment(ctx) })
+	loop(func() error { return l.Defragment(ctx, eventlog.Erase) })
 	loop(func() error { _ = l.Size(); _ = l.Stats(); _, err := l.Head(ctx); return err })
 	loop(func() error {
 		b := eventlog.Batch{Base: eventlog.Position(acknowledged)}

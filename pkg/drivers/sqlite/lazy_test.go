@@ -14,6 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/writebehind"
@@ -251,7 +252,7 @@ func TestSpill(t *testing.T) {
 	testaid.Must(t, s.log.AppendAll(t.Context(), &s.model.batches[0], &s.model.batches[1]))
 	fill(9)
 	testaid.Must(t, s.log.Append(t.Context(), &s.model.batches[2]))
-	testaid.Must(t, s.log.Defragment(t.Context()))
+	testaid.Must(t, s.log.Defragment(t.Context(), eventlog.Erase))
 	path := s.log.SpillPath()
 	content, err := os.ReadFile(path)
 	if err != nil || strings.Contains(string(content), string(s.model.batches[2].Records[0].Key)) {

@@ -2,6 +2,8 @@ package sqlite
 
 import (
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // TestDefragmentInSteps: moving many pages leaves only a little in the WAL at any time, so no fsync has much to write.
@@ -24,7 +26,7 @@ func TestDefragmentInSteps(t *testing.T) {
 			return commit()
 		}
 	})
-	succeeds(t, l.Defragment(t.Context()))
+	succeeds(t, l.Defragment(t.Context(), eventlog.Erase))
 	if free := l.Stats().FreePages; most == 0 || most > 2*walStep || free > 0 {
 		t.Errorf("up to %d bytes waited for a checkpoint, and %d pages are free", most, free)
 	}
