@@ -14,7 +14,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/liveness"
-	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 )
 
@@ -110,11 +109,7 @@ func (n *node) probe(ctx context.Context, p slowleader.Probe) (*slowleader.Repor
 	if link := n.witness.link.Load(); link != nil && link.ID == p.To {
 		return nil, n.probeWitness(ctx, link)
 	}
-	peers, ok := n.transport.(*Peers)
-	if !ok { // Transport is released, and has no probes
-		return nil, nil
-	}
-	return raftpeer.Probe(ctx, peers.transport, p)
+	return n.transport.Probe(ctx, p)
 }
 
 func (n *node) probeWitness(ctx context.Context, link *witnessLink) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/eventlog"
@@ -47,6 +48,9 @@ type Transport interface {
 	// what WriteSnapshot writes to that node's ReadSnapshot, and then calls
 	// ReportSnapshot.
 	Send(messages []*raftpb.Message)
+
+	// Probe sends a probe to the node that it names. The report is nil if that node makes none.
+	Probe(ctx context.Context, p slowleader.Probe) (*slowleader.Report, error)
 }
 
 // Options are those of Open.

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/logtest"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -277,3 +278,5 @@ func TestSecondOpenChangesNothing(t *testing.T) {
 		t.Error(err, statErr)
 	}
 }
+
+func (*network) Probe(context.Context, slowleader.Probe) (*slowleader.Report, error) { return nil, nil }

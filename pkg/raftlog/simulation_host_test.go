@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -421,3 +422,5 @@ func (h *host) describe() string {
 	return fmt.Sprintf("%v in term %d, leader %d, last entry %d, committed %d, applied %d, members %s",
 		s.RaftState, s.GetTerm(), s.Lead, h.log.LastIndex(), s.GetCommit(), s.Applied, h.log.Members().describe())
 }
+
+func (*process) Probe(context.Context, slowleader.Probe) (*slowleader.Report, error) { return nil, nil }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
@@ -697,3 +698,5 @@ func describeEntry(e *raftpb.Entry) string {
 	}
 	return fmt.Sprintf("%s%s on %d", at, b.Records[0].Key, b.Base)
 }
+
+func (*sim) Probe(context.Context, slowleader.Probe) (*slowleader.Report, error) { return nil, nil }

@@ -6,7 +6,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
-// fetcher is implemented by Blobs whose round trips are slow. Blobs is released, so it cannot gain the method.
+// fetcher is implemented by Blobs whose round trips are slow.
 type fetcher interface {
 	// Fetch reads parts of blobs in one round trip. A part that it cannot read is nil.
 	Fetch(ctx context.Context, extents []pack.Extent) [][]byte

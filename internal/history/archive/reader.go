@@ -13,7 +13,7 @@ import (
 	codec "github.com/keelson-io/keelson/internal/history/segment"
 )
 
-// slicer is implemented by Blobs that can read a part of a blob. Blobs is released, so it cannot gain the method.
+// slicer is implemented by Blobs that can read a part of a blob.
 type slicer interface {
 	// OpenSlices returns a function that reads parts, for one goroutine. The caller calls done.
 	OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func())

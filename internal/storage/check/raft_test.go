@@ -1,6 +1,7 @@
 package check_test
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/slowleader"
 	"github.com/keelson-io/keelson/internal/storage/datadir"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -106,3 +108,5 @@ func TestNodeBeforeItsOrigin(t *testing.T) {
 		t.Errorf("%+v, %v", in, err)
 	}
 }
+
+func (nobody) Probe(context.Context, slowleader.Probe) (*slowleader.Report, error) { return nil, nil }
