@@ -10,6 +10,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
@@ -31,9 +32,7 @@ func (p *Reporter) Publish(ctx context.Context, log *logrus.Entry) {
 	var lastID string
 	var again time.Time
 	for failing := false; ; {
-		select {
-		case <-time.After(publishInterval):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, publishInterval) {
 			return
 		}
 		roster := p.Roster()

@@ -262,10 +262,7 @@ func (d *deleter) delete(ctx context.Context, seqs []int64) error {
 		if !said {
 			d.logger.WithError(err).Warn("cannot delete compacted records; trying again every second")
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, time.Second)
 	}
 	return nil
 }

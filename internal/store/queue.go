@@ -273,8 +273,7 @@ func submitFor[R any](ctx context.Context, s *Store, cost int64, eval func(*eval
 		return err
 	})
 	if err != nil {
-		var quota *quotaError
-		if errors.As(err, &quota) {
+		if quota, ok := errors.AsType[*quotaError](err); ok {
 			s.logQuota(quota)
 		}
 		var none R

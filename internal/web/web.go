@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // ErrNotFound means that the key, or the requested version of it, does not exist.
@@ -219,7 +221,7 @@ func (p *Page) Run(ctx context.Context) {
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
 	nodes.Go(func() {
-		for wait(ctx, probeInterval); ctx.Err() == nil; wait(ctx, probeInterval) {
+		for jobs.Sleep(ctx, probeInterval); ctx.Err() == nil; jobs.Sleep(ctx, probeInterval) {
 			p.nodes.Store(new(p.place.Nodes(ctx)))
 		}
 	})
@@ -229,19 +231,12 @@ func (p *Page) Run(ctx context.Context) {
 		for err != nil && ctx.Err() == nil {
 			why := err.Error()
 			p.watchErr.Store(&why)
-			wait(ctx, retryInterval)
+			jobs.Sleep(ctx, retryInterval)
 			err = p.load(ctx)
 		}
 		if ctx.Err() != nil {
 			return
 		}
 		p.watchErr.Store(nil)
-	}
-}
-
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

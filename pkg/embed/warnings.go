@@ -3,6 +3,8 @@ package embed
 import (
 	"context"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/base/jobs"
 )
 
 // authPollInterval is how often warnOfPeers checks whether authentication has been enabled.
@@ -15,9 +17,7 @@ func (s *Server) warnOfPeers(ctx context.Context) {
 		return
 	}
 	for !s.backend.newest().store.Auth().Enabled() {
-		select {
-		case <-time.After(authPollInterval):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, authPollInterval) {
 			return
 		}
 	}

@@ -432,8 +432,7 @@ func (d *disk) close() error {
 // corrupt reports every error of reading the WAL as damage, except those of the
 // operating system.
 func corrupt(err error) error {
-	var system syscall.Errno
-	if errors.As(err, &system) || errors.Is(err, fileutil.ErrLocked) {
+	if _, ok := errors.AsType[syscall.Errno](err); ok || errors.Is(err, fileutil.ErrLocked) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
@@ -13,9 +14,7 @@ import (
 func (s *Shipper) watchLeader(ctx context.Context) {
 	for shipped := eventlog.Position(0); ; {
 		due := s.Store.Position()
-		select {
-		case <-time.After(s.standbyPause):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, s.standbyPause) {
 			return
 		}
 		leads, err := s.Leads()
@@ -57,10 +56,7 @@ func (s *Shipper) finishStandby(ctx context.Context) bool {
 		if try == standbyTries {
 			break
 		}
-		select {
-		case <-time.After(tick):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, tick)
 	}
 	if err == nil {
 		err = s.shipRest(ctx, b)

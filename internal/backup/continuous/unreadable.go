@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -52,9 +53,7 @@ func (b *Backup) get(ctx context.Context, name string) ([]byte, error) {
 			return nil, unreadable
 		}
 		if b.unreadable.Load() == nil { // a command reads some objects many times
-			select {
-			case <-time.After(rereadPause):
-			case <-ctx.Done():
+			if !jobs.Sleep(ctx, rereadPause) {
 				return nil, ctx.Err()
 			}
 		}

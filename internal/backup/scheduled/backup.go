@@ -336,10 +336,7 @@ func (b *Backups) sleep(ctx context.Context, d time.Duration) bool {
 	b.idle.Store(true)
 	defer b.idle.Store(false)
 	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped(); {
-		select {
-		case <-time.After(min(time.Until(end), jobs.UntilTick())):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, min(time.Until(end), jobs.UntilTick()))
 	}
 	return ctx.Err() == nil
 }

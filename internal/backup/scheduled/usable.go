@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -42,9 +43,7 @@ func (b *Backups) retry(ctx context.Context) {
 // It leaves an idle share alone, whose disks may be asleep.
 func (b *Backups) watchMount(ctx context.Context) {
 	for dir := b.opt.Place.String(); filepath.IsAbs(dir); {
-		select {
-		case <-time.After(stallTime):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, stallTime) {
 			return
 		}
 		if !b.idle.Load() {

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/system"
 )
 
@@ -127,9 +128,7 @@ func (r *Run) Loop() (_ Crashes, looping bool) {
 // Age updates the record at each milestone. It returns when the run is stable, or ctx ends.
 func (r *Run) Age(ctx context.Context) {
 	for _, milestone := range milestones {
-		select {
-		case <-time.After(milestone - time.Since(r.began)):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, milestone-time.Since(r.began)) {
 			return
 		}
 		r.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -204,10 +205,8 @@ func (s *webSource) Follow(ctx context.Context, revision int64, fn func(web.Chan
 	})
 	parts.Go(func() error {
 		for {
-			select {
-			case <-ctx.Done():
+			if !jobs.Sleep(ctx, leaderCheckInterval) {
 				return ctx.Err()
-			case <-time.After(leaderCheckInterval):
 			}
 			if err := s.checkLeader(ctx, server, stale); err != nil {
 				return err

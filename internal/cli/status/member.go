@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -219,10 +220,7 @@ func (m *removal) run(ctx context.Context) error {
 			said = time.Now()
 		}
 		last = err
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, retryPause)
 	}
 	if last == nil {
 		last = ctx.Err()

@@ -226,10 +226,7 @@ func (l *link) watchLeader(ctx context.Context) {
 	if !l.older.Load() {
 		return
 	}
-	select {
-	case <-time.After(olderLeaderGrace):
-	case <-ctx.Done():
-	}
+	jobs.Sleep(ctx, olderLeaderGrace)
 }
 
 // close stops the link from accepting calls, and fails those that have not been sent.

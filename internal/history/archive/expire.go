@@ -41,10 +41,7 @@ func (a *Archive) Run(ctx context.Context) {
 		if due || len(p.unsaved) > 0 || a.Stats().Bytes > 0 && a.blobs.Scarce() {
 			_ = a.tidy(ctx)
 		}
-		select {
-		case <-time.After(jobs.UntilTick()):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, jobs.UntilTick())
 	}
 	if len(a.visible.Load().unsaved) > 0 {
 		_ = a.tidy(context.WithoutCancel(ctx))

@@ -84,9 +84,7 @@ func (a *Archive) Save(ctx context.Context, log Log, freed Freed) (done func()) 
 		// A lock takes a connection, so the locks of several servers can leave a pooler none
 		// for the work. They must not all try again at once.
 		done()
-		select {
-		case <-time.After(retryPause + rand.N(retryPause/2)):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, retryPause+rand.N(retryPause/2)) {
 			return func() {}
 		}
 	}

@@ -91,8 +91,7 @@ func (a *Archive) organizeNow(ctx context.Context) {
 // Damaged makes later views begin after the segment if err says that one is damaged. The
 // segment stays: the read may have been at fault, and a restart tries it again.
 func (a *Archive) Damaged(_ context.Context, err error) {
-	var damaged *DamagedError
-	if errors.As(err, &damaged) {
+	if damaged, ok := errors.AsType[*DamagedError](err); ok {
 		a.opt.Logger.WithError(err).Error("a part of the history is damaged")
 		a.damaged.Store(max(a.damaged.Load(), damaged.segment.number))
 	}

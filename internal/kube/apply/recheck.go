@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
@@ -68,10 +69,7 @@ func Recheck(ctx context.Context, c *client.Client, traces []Trace, report func(
 	if len(traces) == 0 {
 		return 0
 	}
-	select {
-	case <-time.After(reaction):
-	case <-ctx.Done():
-	}
+	jobs.Sleep(ctx, reaction)
 	api := NewAPI(c, FieldManager, true)
 	for _, t := range traces {
 		current, err := api.get(ctx, t.Path)

@@ -45,6 +45,7 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
@@ -128,10 +129,7 @@ func Retry(ctx context.Context, log *logrus.Entry, fn func() error) error {
 			startup.Wait(ctx, logged)
 			log.WithError(err).Warnf("cannot use the endpoint yet; retrying for up to %v", retryLimit)
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, retryPause)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
 )
 
@@ -21,10 +22,8 @@ var errUnfenced = errors.New("kine can use its data again, after a restore or an
 // fails proves nothing, so the server keeps running.
 func Watch(ctx context.Context, log *logrus.Entry, e Endpoint) error {
 	for failing := false; ; {
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, watchPause) {
 			return nil
-		case <-time.After(watchPause):
 		}
 		check, cancel := context.WithTimeout(ctx, watchTimeout)
 		unfenced, err := e.unfenced(check)

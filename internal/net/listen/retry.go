@@ -9,6 +9,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 )
@@ -32,9 +33,7 @@ func retryWhileMissing[T any](ctx context.Context, log *logrus.Entry, fn func() 
 			startup.Wait(ctx, err.Error())
 			said = true
 		}
-		select {
-		case <-time.After(Patience / 20):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, Patience/20) {
 			return got, err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 )
 
@@ -101,10 +102,8 @@ func (c Config) probe(ctx context.Context, endpoint string, patience time.Durati
 		if !errors.Is(err, ErrNoLeader) || time.Since(began) >= patience {
 			return one
 		}
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, retryEvery) {
 			return one
-		case <-time.After(retryEvery):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/net/dialing"
 )
@@ -76,8 +77,7 @@ func (c Config) firstAnswer(ctx context.Context, kv pb.KVClient) (revision int64
 		case ctx.Err() == nil && status.Code(err) != codes.DeadlineExceeded:
 			return resp.GetHeader().GetRevision(), nil
 		}
-		select {
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, retryEvery) {
 			switch {
 			case !errors.Is(ctx.Err(), context.DeadlineExceeded):
 				return 0, ctx.Err()
@@ -85,7 +85,6 @@ func (c Config) firstAnswer(ctx context.Context, kv pb.KVClient) (revision int64
 				return 0, fmt.Errorf("cannot be reached: no answer within %v", c.dialTimeout())
 			}
 			return 0, last
-		case <-time.After(retryEvery):
 		}
 	}
 }

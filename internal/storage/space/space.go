@@ -233,9 +233,7 @@ var errReserveEmpty = errors.New("the disk reserve is used up")
 func (w *Watch) Run(ctx context.Context, reclaim func(context.Context)) {
 	for {
 		w.maintain(ctx, reclaim)
-		select {
-		case <-time.After(jobs.UntilTick()):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, jobs.UntilTick()) {
 			return
 		}
 	}

@@ -101,10 +101,7 @@ func (l *Lead) lead(ctx context.Context, since time.Time, run func(context.Conte
 
 // pause waits for d and reports whether ctx is still valid.
 func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	jobs.Sleep(ctx, d)
 	return ctx.Err() == nil
 }
 

@@ -154,9 +154,7 @@ func (l *Log) lockPeriodic() (done func()) {
 // Repeat calls fn between other periodic work, until ctx ends.
 func (l *Log) Repeat(ctx context.Context, interval time.Duration, fn func(context.Context)) {
 	for {
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, interval) {
 			return
 		}
 		done := l.lockPeriodic()

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/lazy"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -310,9 +311,7 @@ func (w *Log) FlushPatiently(ctx context.Context) error {
 		if w.Relieve != nil {
 			w.Relieve(ctx)
 		}
-		select {
-		case <-time.After(fullPause):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, fullPause) {
 			return ctx.Err()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -83,9 +84,7 @@ func (l *Log) lockSchema(ctx context.Context) (*schemaLock, error) {
 				return nil, err
 			}
 		}
-		select {
-		case <-time.After(schemaLockPoll):
-		case <-ctx.Done():
+		if !jobs.Sleep(ctx, schemaLockPoll) {
 			return nil, ctx.Err()
 		}
 	}

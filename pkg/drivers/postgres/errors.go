@@ -136,8 +136,7 @@ func isCode(err error, code string) bool {
 // isTransient reports whether the same call may succeed soon: the connection was lost, or
 // the server has a temporary problem.
 func isTransient(err error) bool {
-	var config *pgconn.ParseConfigError
-	if errors.As(err, &config) || isFinal(err) || errors.Is(err, ErrUnavailable) {
+	if _, ok := errors.AsType[*pgconn.ParseConfigError](err); ok || isFinal(err) || errors.Is(err, ErrUnavailable) {
 		return false
 	}
 	e := serverError(err)

@@ -84,10 +84,7 @@ func (l *Log) listen(ctx context.Context, notify func(eventlog.Position)) {
 			}
 			said = true
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
+		jobs.Sleep(ctx, wait)
 	}
 }
 
