@@ -10,6 +10,9 @@
 //	copies            maintains the data that restores set aside
 //	agekey, savefile  encrypt backups, and write a snapshot under a chosen name
 //
+// Package scheduled expires the snapshots of the current series, and lineage those of earlier ones. Both follow the longest retention
+// that protection knows of.
+//
 // Every restore, and keelson reset, ends in Job.Run of internal/backup/restore, which raises the revision and records the data's origin.
 // internal/backup/lineage chooses a backup by its origin, and internal/backup/service detects rollbacks.
 package backup

@@ -8,7 +8,8 @@
 //	undo, undelete    plan the way back to an earlier state
 //	apply, client     talk to kube-apiserver
 //	decodecheck       predicts whether kube-apiserver can read the objects
-//	kubemeta, nested  read single facts, for the history and for lazy sync
+//	kubemeta          reads single facts in the server, for the history and for lazy sync
+//	nested            reads fields of decoded JSON
 //
 // An undo passes through these packages:
 //

@@ -221,7 +221,7 @@ func (p *Page) Run(ctx context.Context) {
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
 	nodes.Go(func() {
-		for jobs.Sleep(ctx, probeInterval); ctx.Err() == nil; jobs.Sleep(ctx, probeInterval) {
+		for jobs.Sleep(ctx, probeInterval) {
 			p.nodes.Store(new(p.place.Nodes(ctx)))
 		}
 	})

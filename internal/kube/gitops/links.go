@@ -2,6 +2,9 @@
 // It is pure. A resource is named as RESOURCE.GROUP.
 // The table in controllers.go has a row for each known controller, including cert-manager.
 //
+// To add a tool, give its controllers rows there, teach Marks, Trackers and Identities its labels, and add its field manager to
+// tools in internal/kube/activity/writers.
+//
 // A Link is to these tools what an owner reference is to the garbage collector: an object whose Trackers
 // include one of another object's Identities can be pruned when that object is changed or deleted.
 package gitops
