@@ -120,6 +120,15 @@ else
 		$(RUN_LINTER) $(LINT_MODULES:%=./%/...)
 endif
 
+DEADCODE := $(KEELSON_CACHE)/deadcode-v0.54.0/deadcode
+
+.PHONY: unreachable
+unreachable: $(DEADCODE) ## fail if the program has code that it cannot reach
+	$(AS_BUILT) .ci/unreachable $<
+
+$(DEADCODE):
+	cd / && GOBIN=$(@D) $(AS_BUILT) go install golang.org/x/tools/cmd/deadcode@v0.54.0
+
 # Compiling the linter takes minutes, so a ready-made one comes first.
 $(GOLANGCI):
 	command -v micromamba >/dev/null && micromamba create -y -q -p $(dir $(@D)) -c conda-forge golangci-lint=$(GOLANGCI_VERSION) || \

@@ -24,6 +24,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
@@ -63,7 +65,7 @@ func TestClusterTLS(t *testing.T) {
 	} {
 		creds := credentials.NewTLS(&tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: certificates, MinVersion: tls.VersionTLS12})
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		_, members, err := raftlog.AskCluster(ctx, "unix:"+filepath.Join(dir, "p1"), creds, false)
+		members, err := askMembers(ctx, dir, creds)
 		cancel()
 		if let := err == nil && len(members) == 3; let != (len(certificates) > 0 && what != "one of another CA") {
 			t.Errorf("with %s: %v, %v", what, members, err)
@@ -71,7 +73,7 @@ func TestClusterTLS(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if _, _, err := raftlog.AskCluster(ctx, "unix:"+filepath.Join(dir, "p1"), nil, false); err == nil {
+	if _, err := askMembers(ctx, dir, nil); err == nil {
 		t.Error("without TLS a node answers")
 	}
 }
@@ -252,7 +254,7 @@ func TestRemovedNodeAtGate(t *testing.T) {
 	readyNodes(t, configs[0])
 	for name, admitted := range map[string]bool{"proxied": true, "tenant": false} {
 		config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{ca.Issue(t, dir, name)}}
-		if _, _, err := raftlog.AskCluster(testaid.Context(t), "unix:"+dir+"/p1", credentials.NewTLS(config), false); (err == nil) != admitted {
+		if _, err := askMembers(testaid.Context(t), dir, credentials.NewTLS(config)); (err == nil) != admitted {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -416,4 +418,10 @@ func TestClusterChangesToTLS(t *testing.T) {
 		}
 	}
 	sameHash(ctx, t, nodes)
+}
+
+// askMembers asks the first node in dir on its peer port.
+func askMembers(ctx context.Context, dir string, creds credentials.TransportCredentials) (members []clusterspec.Member, err error) {
+	_, err = raftpeer.Caller{Credentials: creds}.AskCluster(ctx, "unix:"+filepath.Join(dir, "p1"), false, &members)
+	return members, err
 }

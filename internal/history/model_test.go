@@ -161,7 +161,7 @@ func (m *model) check(r past.Reader) (thinned int64) {
 }
 
 func (m *model) open() past.Reader {
-	r, err := past.OfServer(m.Context(), m.dial())
+	r, err := past.OpenServer(m.Context(), m.dial(), remote.ReadOptions{})
 	testaid.Must(m, err)
 	m.Cleanup(func() { _ = r.Close() }) // a join has closed it already
 	return r

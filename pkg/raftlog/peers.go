@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
@@ -51,23 +50,6 @@ func (ps *Peers) Use(log *Log) {
 	}
 	ps.log.Store(log)
 	raftpeer.Attach(ps.transport, node)
-}
-
-// AskCluster returns the cluster ID and the members of the node at address, in the form of
-// Peers.Set. If certain is set, a quorum confirms the list. Otherwise it may be stale.
-func AskCluster(ctx context.Context, address string, creds credentials.TransportCredentials, certain bool) (cluster uint64, members []clusterspec.Member, err error) {
-	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, certain, &members)
-	if err != nil {
-		return 0, nil, err
-	}
-	return info.Cluster, members, nil
-}
-
-// AskHistory is AskCluster without a quorum. It also reports whether the node at address is
-// known to have another history than the node in data directory dir.
-func AskHistory(ctx context.Context, dir, address string, creds credentials.TransportCredentials) (cluster uint64, members []clusterspec.Member, other bool, err error) {
-	info, err := raftpeer.Caller{Credentials: creds}.AskCluster(ctx, address, false, &members)
-	return info.Cluster, members, HasOtherHistory(dir, info.Origin), err
 }
 
 // HasOtherHistory reports whether a node that tells this origin is known to have another history than the node in dir.

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -242,7 +243,7 @@ func (m *historyModel) check(servers ...*siteServer) {
 	for _, x := range servers {
 		var r past.Reader
 		faults.Retry(m.t, "opening the history", func(ctx context.Context) (err error) {
-			r, err = past.OfServer(ctx, faults.NewClient(m.t, x.endpoint))
+			r, err = past.OpenServer(ctx, faults.NewClient(m.t, x.endpoint), remote.ReadOptions{})
 			return err
 		})
 		if err := errors.Join(m.checkVersions(r), m.checkStates(r), r.Close()); err != nil {

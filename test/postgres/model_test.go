@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/purge"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -227,7 +228,7 @@ func (m *model) compare(i *instance) {
 // history returns the versions that a server shows. One whose purge was requested counts as present if it is marked as purged.
 func (m *model) history(ctx context.Context, i *instance) (map[record]bool, error) {
 	c := i.client(m.t)
-	reader, err := past.OfServer(ctx, c)
+	reader, err := past.OpenServer(ctx, c, remote.ReadOptions{})
 	if err != nil {
 		_ = c.Close()
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 )
@@ -80,7 +81,7 @@ func TestThinnedStatus(t *testing.T) {
 		prints(t, clitest.ExitUsage, strings.Replace(get(15), "get", "undo", 1)+by, "deployment.apps/web", "!Cannot be taken back")
 	}
 
-	r, err := past.OfServer(t.Context(), clitest.Connect(t, w.Endpoint))
+	r, err := past.OpenServer(t.Context(), clitest.Connect(t, w.Endpoint), remote.ReadOptions{})
 	testaid.Must(t, err)
 	sel := past.Selection{Ranges: []past.Range{past.Key(key)}, IgnoreStatus: true}
 	for i := range versions {

@@ -116,14 +116,6 @@ func verify(t *testing.T, r Reader, deleted int64) {
 			t.Errorf("at revision %d there is %q, want %q", revision, got, want)
 		}
 	}
-	var found []string
-	lost, err := Deleted(ctx, r, In(Prefix("shop/")), func(*Version) bool { return true }, func(v *Version) error {
-		found = append(found, string(v.Value))
-		return nil
-	})
-	if err != nil || lost > 0 || !slices.Equal(found, []string{"web2"}) {
-		t.Errorf("deleted were %q, %d are lost, %v", found, lost, err)
-	}
 }
 
 // TestHistory finds what was compacted in a server, in its data directory, and not in that
@@ -135,7 +127,7 @@ func TestHistory(t *testing.T) {
 	c := dial(t, s)
 	deleted := shop(t, c)
 	testaid.Must(t, c.Close())
-	live, err := OfServer(t.Context(), dial(t, s))
+	live, err := OpenServer(t.Context(), dial(t, s), remote.ReadOptions{})
 	testaid.Must(t, err)
 	verify(t, live, deleted)
 	testaid.Must(t, s.Close())
@@ -151,7 +143,7 @@ func TestHistory(t *testing.T) {
 	verify(t, offline(), deleted)
 
 	s = begin(t, cfg)
-	live, err = OfServer(t.Context(), dial(t, s))
+	live, err = OpenServer(t.Context(), dial(t, s), remote.ReadOptions{})
 	testaid.Must(t, err)
 	verify(t, live, deleted)
 	testaid.Must(t, s.Close())
@@ -188,7 +180,7 @@ func TestHistoryOfNodes(t *testing.T) {
 	deleted := shop(t, c)
 	testaid.Must(t, c.Close())
 	for _, n := range nodes {
-		r, err := OfServer(t.Context(), dial(t, n))
+		r, err := OpenServer(t.Context(), dial(t, n), remote.ReadOptions{})
 		testaid.Must(t, err)
 		verify(t, r, deleted)
 	}
@@ -214,7 +206,7 @@ func TestHistoryInDatabase(t *testing.T) {
 			deleted := shop(t, c)
 			testaid.Must(t, c.Close())
 			for _, s := range servers {
-				r, err := OfServer(t.Context(), dial(t, s))
+				r, err := OpenServer(t.Context(), dial(t, s), remote.ReadOptions{})
 				testaid.Must(t, err)
 				verify(t, r, deleted)
 			}
@@ -293,7 +285,7 @@ func TestCompactedAtFirstRevision(t *testing.T) {
 	_, err := c.Compact(t.Context(), 1)
 	testaid.Must(t, err)
 	put(t, c, "a", "1")
-	r, err := OfServer(t.Context(), c)
+	r, err := OpenServer(t.Context(), c, remote.ReadOptions{})
 	testaid.Must(t, err)
 	defer func() { testaid.Must(t, r.Close()) }()
 	n := 0

@@ -44,7 +44,7 @@ func startServer(t *testing.T) func() *clientv3.Client {
 // readers are the server itself, a snapshot of it, and a copy.
 func readers(t *testing.T, connect func() *clientv3.Client) map[string]Reader {
 	t.Helper()
-	live, err := OfServer(t.Context(), connect())
+	live, err := OpenServer(t.Context(), connect(), remote.ReadOptions{})
 	testaid.Must(t, err)
 	client := connect()
 	src, err := remote.OpenSnapshot(t.Context(), client, snapshot.Aside{}, func(file *os.File) (*etcdfile.Reader, error) {
@@ -52,7 +52,7 @@ func readers(t *testing.T, connect func() *clientv3.Client) map[string]Reader {
 	}, nil)
 	testaid.Must(t, err)
 	testaid.Must(t, client.Close())
-	again, err := OfServer(t.Context(), connect())
+	again, err := OpenServer(t.Context(), connect(), remote.ReadOptions{})
 	testaid.Must(t, err)
 	copied, err := Copy(t.Context(), again, snapshot.Aside{})
 	testaid.Must(t, err)
@@ -218,36 +218,6 @@ func TestPrefix(t *testing.T) {
 	for prefix, end := range map[string]string{"": "", "/a/": "/a0", "a\xff": "b", "\xff\xff": ""} {
 		if got := Prefix(prefix); got.From != prefix || got.End != end {
 			t.Errorf("%q: %q until %q", prefix, got.From, got.End)
-		}
-	}
-}
-
-func TestDeleted(t *testing.T) {
-	connect := startServer(t)
-	c := connect()
-	t.Cleanup(func() { _ = c.Close() })
-	for _, key := range []string{"a", "b", "c", "lost", "there"} {
-		put(t, c, key, "1")
-	}
-	_, err := c.Delete(t.Context(), "lost") // 7
-	testaid.Must(t, err)
-	_, err = c.Compact(t.Context(), 7)
-	testaid.Must(t, err)
-	put(t, c, "b", "2")
-	put(t, c, "b", "not this one")
-	for _, key := range []string{"a", "b", "c", "there"} {
-		_, err := c.Delete(t.Context(), key)
-		testaid.Must(t, err)
-	}
-	put(t, c, "there", "again")
-	for name, r := range readers(t, connect) {
-		lost := 0
-		got := found(t, func(ctx context.Context, fn func(*Version) error) (err error) {
-			lost, err = Deleted(ctx, r, In(Key("c"), Prefix("")), func(v *Version) bool { return string(v.Value) != "not this one" }, fn)
-			return err
-		})
-		if want := "4 c=1 created 4 before \n2 a=1 created 2 before \n8 b=2 created 3 before "; got != want || lost != 1 {
-			t.Errorf("%s: %d lost, and\n%s", name, lost, got)
 		}
 	}
 }

@@ -33,14 +33,9 @@ type server struct {
 	cutOff    bool // from its database
 }
 
-// OfServer returns a Reader of the server that client is connected to. The Reader shows what
-// is there now, not what is written later. Closing it closes the client.
-func OfServer(ctx context.Context, client *clientv3.Client) (Reader, error) {
-	return OpenServer(ctx, client, remote.ReadOptions{})
-}
-
-// OpenServer is OfServer with options. A serializable Reader lacks the times of versions and
-// the retained history, which a server shows only while it has a leader.
+// OpenServer returns a Reader of the server that client is connected to. The Reader shows what
+// is there now, not what is written later. Closing it closes the client. A serializable Reader lacks
+// the times of versions and the retained history, which a server shows only while it has a leader.
 func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOptions) (Reader, error) {
 	s := &server{client: client}
 	if err := s.open(ctx, opt); err != nil {

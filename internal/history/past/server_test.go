@@ -102,7 +102,7 @@ func TestRunsFromLaggingServer(t *testing.T) {
 	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lag)}})
 	testaid.Must(t, err)
-	r, err := OfServer(t.Context(), client)
+	r, err := OpenServer(t.Context(), client, remote.ReadOptions{})
 	testaid.Must(t, err)
 	got, sel := "", Selection{Ranges: []Range{Prefix("/")}, Match: func(key []byte) bool { return string(key) != "/b" }}
 	testaid.Must(t, r.Live(t.Context(), sel, 0, func(v *Version) error {

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -184,4 +185,11 @@ func (s *valueStore) withBefore(fn func(*Version) error) func(*Version) error {
 		}
 		return fn(v)
 	}
+}
+
+// compare orders keys by their ranges.
+func (s Selection) compare(a, b string) int {
+	i, _ := s.find([]byte(a))
+	j, _ := s.find([]byte(b))
+	return cmp.Or(cmp.Compare(i, j), cmp.Compare(a, b))
 }

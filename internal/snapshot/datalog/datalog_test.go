@@ -539,7 +539,7 @@ func TestPostgres(t *testing.T) {
 		}
 	}
 	check(false, nil)
-	if _, err := postgres.Inspect(t.Context(), url); !errors.Is(err, postgres.ErrNoSchema) {
+	if _, err := postgres.Inspect(t.Context(), url, nil); !errors.Is(err, postgres.ErrNoSchema) {
 		t.Errorf("Check has made a schema: %v", err)
 	}
 	running := openPostgres()

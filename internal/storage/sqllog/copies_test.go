@@ -135,7 +135,7 @@ func TestLogicalSubscriber(t *testing.T) {
 	const setState = "UPDATE pg_subscription_rel SET srsubstate = '%s' WHERE srrelid = 'NAME.log'::regclass"
 	subscriber.exec(t, fmt.Sprintf(setState, "d")) // as when the first copy meets keelson's own rows
 	refuses(subscriber.as("NAME:first"), "and subscribe again")
-	if _, err := postgres.Inspect(t.Context(), subscriber.as("NAME:first")); err == nil {
+	if _, err := postgres.Inspect(t.Context(), subscriber.as("NAME:first"), nil); err == nil {
 		t.Error("an unfinished copy can be read")
 	}
 	subscriber.exec(t, fmt.Sprintf(setState, "r"))

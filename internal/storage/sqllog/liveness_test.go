@@ -328,9 +328,9 @@ type inspector interface {
 
 func (p *pair) inspect(ctx context.Context) (inspector, error) {
 	if p.pg != nil {
-		return postgres.Inspect(ctx, p.url(p.name))
+		return postgres.Inspect(ctx, p.url(p.name), nil)
 	}
-	return mysql.Inspect(ctx, p.url(p.name))
+	return mysql.Inspect(ctx, p.url(p.name), nil)
 }
 
 // testStalledDump: keelson leaves a dump alone that has its role and its application_name.

@@ -36,9 +36,7 @@ type inspector = sqllog.Inspector
 
 // Inspect opens an Inspector. The errors are ErrURL, ErrNewer, ErrNoData, or the
 // database's.
-func Inspect(ctx context.Context, url string) (*Inspector, error) { return inspect(ctx, url, nil) }
-
-func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector, error) {
+func Inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector, error) {
 	c, err := openSnapshot(ctx, url, logger)
 	if err != nil {
 		return nil, err

@@ -62,7 +62,7 @@ func TestInspectWithoutVersion(t *testing.T) {
 	}
 	execSQL(t, "DROP TABLE "+schema(t.Name())+".version")
 	const want = "the table version is missing, as after an incomplete restore of a dump: " + sqllog.ReloadAdvice
-	if _, err := postgres.Inspect(t.Context(), at); err == nil || !strings.HasSuffix(err.Error(), want) {
+	if _, err := postgres.Inspect(t.Context(), at, nil); err == nil || !strings.HasSuffix(err.Error(), want) {
 		t.Errorf("Inspect: %v, want %q", err, want)
 	}
 }

@@ -97,3 +97,16 @@ func (l *Log) DropStatement(ctx context.Context) {
 
 // Given returns the position of the last batch that the caller has got.
 func (l *Log) Given() eventlog.Position { return l.core.Seen().Given.Position }
+
+// OpenReadOnly opens the log of a schema in its present state. The errors are those of
+// Inspect.
+func OpenReadOnly(ctx context.Context, url string) (*sqllog.SnapshotLog, error) {
+	in, err := Inspect(ctx, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := in.keepDurable(ctx); err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
+	return &sqllog.SnapshotLog{Reads: in}, nil
+}

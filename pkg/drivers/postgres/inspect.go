@@ -53,9 +53,7 @@ func (l *Log) checkNoTables(ctx context.Context, q *pgx.Conn) error {
 
 // Inspect opens an Inspector. The errors are ErrURL, ErrNewer, ErrNoSchema, or the
 // database's.
-func Inspect(ctx context.Context, url string) (*Inspector, error) { return inspect(ctx, url, nil) }
-
-func inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector, error) {
+func Inspect(ctx context.Context, url string, logger *logrus.Entry) (*Inspector, error) {
 	set, err := parseURL(url)
 	if err != nil {
 		return nil, err
@@ -87,17 +85,4 @@ func (l *Log) beginInspection(ctx context.Context, c *pgx.Conn) (version int, er
 		return version, err
 	}
 	return 0, cmp.Or(l.checkNoTables(ctx, c), ErrNoSchema)
-}
-
-// OpenReadOnly opens the log of a schema in its present state. The errors are those of
-// Inspect.
-func OpenReadOnly(ctx context.Context, url string) (*sqllog.SnapshotLog, error) {
-	in, err := Inspect(ctx, url)
-	if err != nil {
-		return nil, err
-	}
-	if err := in.keepDurable(ctx); err != nil {
-		return nil, errors.Join(err, in.Close())
-	}
-	return &sqllog.SnapshotLog{Reads: in}, nil
 }

@@ -27,7 +27,7 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if set, err := parseURL(string(p)); err == nil { // else Inspect says why
 		sqllog.LogWarnings(logger, set.warnings)
 	}
-	in, err := inspect(ctx, string(p), logger)
+	in, err := Inspect(ctx, string(p), logger)
 	if errors.Is(err, ErrNoSchema) {
 		return nil, fmt.Errorf("%s has no keelson data: check the names of the database and the schema", p)
 	}
@@ -47,7 +47,7 @@ func (p Place) Check(ctx context.Context, progress check.Progress) (*check.Repor
 }
 
 func (p Place) subject(ctx context.Context, logger *logrus.Entry) (sqllog.Subject, error) {
-	in, err := inspect(ctx, string(p), logger)
+	in, err := Inspect(ctx, string(p), logger)
 	if err != nil {
 		return sqllog.Subject{}, err
 	}
