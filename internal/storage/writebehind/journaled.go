@@ -201,7 +201,9 @@ func (s *journaledScan) Records(ctx context.Context, fn func([]eventlog.Record) 
 }
 
 // Defragment implements eventlog.Log.
-func (j *Journaled) Defragment(ctx context.Context, c eventlog.Cleanup) error { return j.local.Defragment(ctx, c) }
+func (j *Journaled) Defragment(ctx context.Context, c eventlog.Cleanup) error {
+	return j.local.Defragment(ctx, c)
+}
 
 // Failed is closed when the log has failed; Err then returns the reason.
 func (j *Journaled) Failed() <-chan struct{} { return j.local.Failed() }
