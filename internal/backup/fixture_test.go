@@ -170,8 +170,9 @@ func (s *shippedStore) Start(day int) {
 	t, morning := s.T, time.Date(2026, 1, day, 8, 0, 0, 0, time.UTC)
 	s.clock.Store(morning.Unix())
 	s.Server = clitest.Embed(t, embed.Config{
-		DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint}, Now: func() time.Time { return time.Unix(s.clock.Load(), 0) },
-		Backup: embed.BackupConfig{Continuous: s.Location, EncryptTo: s.PublicKey, ContinuousInterval: 10 * time.Millisecond},
+		DataDir: s.Dir, ListenClientURLs: []string{s.Endpoint},
+		Internal: embed.Internal{Now: func() time.Time { return time.Unix(s.clock.Load(), 0) }},
+		Backup:   embed.BackupConfig{Continuous: s.Location, EncryptTo: s.PublicKey, ContinuousInterval: 10 * time.Millisecond},
 	})
 	t.Cleanup(s.Stop)
 	s.Client = clitest.Connect(t, s.Endpoint)

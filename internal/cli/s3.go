@@ -23,7 +23,7 @@ func (d *DataFlags) WithS3(ctx context.Context) context.Context {
 }
 
 func (d *DataFlags) s3Options() s3config.Options {
-	return service.S3Options(d.Config.Server.Host, &d.Config.Server.Backup)
+	return service.S3Options(d.Config.Server.Host, (*service.Config)(&d.Config.Server.Backup))
 }
 
 // UsesBucket reports whether the server keeps backups in the bucket of an s3:// URL. For another

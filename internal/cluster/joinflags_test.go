@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -53,7 +54,9 @@ func TestJoinSettings(t *testing.T) {
 		{config{TokenFile: "t", ListenPeerURLs: own, Join: other, ClusterSize: -1}, "use the number of nodes"},
 		{config{TokenFile: "t", InitialCluster: "default=" + own[0], Join: other}, "--join replaces --initial-cluster"},
 	} {
-		tt.config.SetDefaults()
+		tt.config.InitialClusterState = cmp.Or(tt.config.InitialClusterState, driver.ClusterStateNew)
+		tt.config.HeartbeatInterval, tt.config.ElectionTimeout = clusterspec.DefaultHeartbeatInterval, clusterspec.DefaultElectionTimeout
+		tt.config.SnapshotCount = clusterspec.DefaultSnapshotCount
 		c, err := resolve(t.TempDir(), &driver.Config{Host: pod, Name: defaultName, Cluster: tt.config})
 		got := fmt.Sprint(err)
 		if err == nil {

@@ -93,7 +93,7 @@ func awaitMet(t *testing.T, configs ...embed.Config) (files []string) {
 // restoreEmpty restores a snapshot without keys for the node of cfg.
 func restoreEmpty(t *testing.T, cfg embed.Config) {
 	t.Helper()
-	target, err := datadir.Place(cfg.DataDir).Target(&driver.Config{Name: cfg.Name, Cluster: cfg.Cluster}, false)
+	target, err := datadir.Place(cfg.DataDir).Target(&driver.Config{Name: cfg.Name, Cluster: cfg.NodeConfig()}, false)
 	testaid.Must(t, err)
 	restore, err := target.Begin(t.Context())
 	testaid.Must(t, err)

@@ -25,9 +25,9 @@
 // If all nodes of a cluster should agree on the flag, add it to clusterspec.SharedSettings, or a node that joins lacks it.
 //
 // A driver's flag also needs a field in driver.Config, which validateData in pkg/embed/config.go fills in. Commands that
-// open the data themselves build their own: git grep -nE '(driver|datastore)\.Config\{' lists them.
+// open the data themselves build their own: git grep -n 'driver.Config{' lists them.
 //
-// A cluster flag goes into ClusterConfig in internal/storage/driver/cluster.go, and is validated in
+// A cluster flag goes into ClusterConfig in pkg/embed/sections.go and in internal/storage/driver, and is validated in
 // internal/cluster/settings.go. Give it a row in FlagsForNodes, or a single server ignores it
 // silently. Define a process-wide flag in this file and apply it in internal/cli/serve, so
 // that embedding keelson never alters the host program. The flags of subcommands are under

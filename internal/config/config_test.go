@@ -67,7 +67,7 @@ listen-client-urls:
 		t.Fatal(err)
 	}
 	s := c.Server
-	if s.Name != "from-flag" || s.DataDir != "/from/env" || s.MaxTxnOps != 1000 || s.MaxRequestBytes != embed.DefaultMaxRequestBytes {
+	if s.Name != "from-flag" || s.DataDir != "/from/env" || s.MaxTxnOps != 1000 || s.MaxRequestBytes != embed.DefaultConfig().MaxRequestBytes {
 		t.Errorf("flag, environment, file, default: %q %q %d %d", s.Name, s.DataDir, s.MaxTxnOps, s.MaxRequestBytes)
 	}
 	if s.WatchProgressNotifyInterval != time.Minute || !slices.Equal(s.ListenClientURLs, []string{"unix:///run/keelson.sock", "http://127.0.0.1:1"}) {

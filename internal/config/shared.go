@@ -33,5 +33,5 @@ func (c *Config) share(fs *pflag.FlagSet, environ []string) {
 	if s3config.HasKeys(environ) {
 		shared[clusterspec.HasS3Keys] = "true"
 	}
-	c.Server.Cluster.Shared = shared
+	c.Server.Shared = shared
 }

@@ -75,7 +75,7 @@ func run(ctx context.Context) (err error) {
 	c.setClock(time.Now().Add(-storyLength))
 	server, err := embed.Start(ctx, embed.Config{
 		DataDir: filepath.Join(dir, "data"), ListenClientURLs: []string{"http://127.0.0.1:0"}, HistoryRetention: 24 * time.Hour,
-		Logger: logrus.NewEntry(logger), Now: c.now,
+		Logger: logrus.NewEntry(logger), Internal: embed.Internal{Now: c.now},
 	})
 	if err != nil {
 		return err

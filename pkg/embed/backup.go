@@ -17,25 +17,13 @@ import (
 	"github.com/keelson-io/keelson/internal/store"
 )
 
-// DefaultSnapshotRetention is how many backups are kept.
-const DefaultSnapshotRetention = service.DefaultRetention
-
-// The defaults of the continuous backup.
-const (
-	DefaultContinuousInterval     = time.Second
-	DefaultContinuousLazyInterval = time.Minute
-	DefaultContinuousRetention    = 7 * 24 * time.Hour
-)
-
-// BackupConfig configures scheduled snapshots and the continuous backup. In a cluster the leader
-// makes them. Of several instances on one database, the one that expires leases does.
-type BackupConfig = service.Config
+const defaultContinuousRetention = 7 * 24 * time.Hour
 
 func (s *settings) resolveBackup() (err error) {
 	s.protection = protection.NewMonitor(s.ownProtection(), s.Logger)
 	s.backups, err = service.New(service.Options{
-		Config: s.Backup, Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place, Cluster: s.Cluster,
-		MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection, Host: s.Host,
+		Config: service.Config(s.Backup), Name: s.Name, DataDir: s.DataDir, Datastore: s.Datastore, Location: s.place,
+		Cluster: s.NodeConfig(), MemoryBytes: s.MemoryBytes, Now: s.Now, Log: s.Logger, Protection: s.protection, Host: s.Host,
 	})
 	if err == nil {
 		s.protection.Keeps = s.backups.Keeps()
@@ -88,7 +76,7 @@ func (b *backend) forBackups() service.Server {
 // checkRehearsal keeps a restore drill away from production's database, cluster and backups.
 func (s *settings) checkRehearsal() error {
 	marker := filepath.Join(s.DataDir, layout.Rehearsal)
-	alone := s.Datastore == DefaultDatastore && s.Cluster.InitialCluster == "" && len(s.Cluster.FlagsForNodes()) == 0
+	alone := s.Datastore == DefaultDatastore && s.Cluster.InitialCluster == "" && len(s.NodeConfig().FlagsForNodes()) == 0
 	if info, err := os.Stat(marker); err != nil || info.IsDir() || alone && s.Backup.Schedule+s.Backup.Continuous == "" {
 		return nil //nolint:nilerr // opening the data reports an unreadable directory
 	}

@@ -54,7 +54,7 @@ func restoreWithToken(t *testing.T, s *sqlStore, from, token string) {
 	place := map[string]driver.Location{
 		"sqlite": datadir.Place(s.cfg.DataDir), "pgx": postgres.Place(s.cfg.Datastore), "mysql": mysql.Place(s.cfg.Datastore),
 	}[s.driver]
-	target, err := place.Target(&driver.Config{Cluster: ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
+	target, err := place.Target(&driver.Config{Cluster: driver.ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
 	testaid.Must(t, err)
 	source, err := datadir.Place(from).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
 	testaid.Must(t, err)

@@ -20,43 +20,26 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/memlimit"
-	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/health/ping"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
-	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/internal/store/compactor"
-	"github.com/keelson-io/keelson/pkg/server"
 )
 
-// The defaults, etcd's where etcd has the setting.
+// Defaults that keelson's commands need. Programs use DefaultConfig.
 const (
-	DefaultName                 = "default"
-	DefaultDatastore            = "sqlite"
-	DefaultClientURL            = "http://127.0.0.1:2379"
-	DefaultSocketName           = "keelson.sock"
-	DefaultQuotaBytes           = 2 << 30
-	DefaultMaxRequestBytes      = 3 << 19 // 1.5 MiB
-	DefaultMaxTxnOps            = 128
-	DefaultMaxConcurrentStreams = 1<<32 - 1
-	DefaultHistoryBytes         = 512 << 20
-	DefaultProgressInterval     = 10 * time.Minute
-	DefaultKeepAliveMinTime     = 5 * time.Second
-	DefaultKeepAliveInterval    = 2 * time.Hour
-	DefaultKeepAliveTimeout     = 20 * time.Second
-	DefaultCacheBytes           = store.DefaultCacheBytes
-	DefaultResponseBytes        = server.DefaultResponseBytes
-	DefaultSlowRequest          = 300 * time.Millisecond
-	DefaultDrainTimeout         = 10 * time.Second
-	DefaultClusterToken         = driver.DefaultClusterToken
+	DefaultDatastore  = "sqlite"
+	DefaultClientURL  = "http://127.0.0.1:2379"
+	DefaultSocketName = "keelson.sock"
+	DefaultQuotaBytes = 2 << 30
 )
 
-// The values of ClusterConfig.InitialClusterState.
 const (
-	ClusterStateNew      = driver.ClusterStateNew
-	ClusterStateExisting = driver.ClusterStateExisting
+	defaultHistoryBytes = 512 << 20
+	unlimitedStreams    = 1<<32 - 1
 )
 
 // ErrConfig: the configuration cannot work; the message says what to change.
@@ -154,10 +137,6 @@ type Config struct {
 	// Logger is where the server logs; nil is logrus's standard logger.
 	Logger *logrus.Entry
 
-	// Now is the clock that tells when revisions were written; nil is time.Now. With the Unix
-	// epoch they have no times.
-	Now func() time.Time
-
 	// AuthToken says which tokens users get when they log in (--auth-token): simple,
 	// jwt,sign-method=…,priv-key=…, or none.
 	AuthToken    string
@@ -194,21 +173,11 @@ type Config struct {
 	// HeartbeatURL, if set, is called every minute while the server finds no problem (--heartbeat-url). It is a secret.
 	HeartbeatURL string
 
-	// Warnings were found while the settings were read. The server logs and reports them with its own: see Judge.
-	Warnings []string
-
 	// DisableActions names the automatic actions that this server must not take (--disable-actions). See docs/automatic.md.
 	DisableActions []string
 
-	// Host is the machine on which the server runs. Leave it zero, which is this machine: only keelson's simulation has others.
-	Host system.Host
+	Internal
 }
-
-// TLS is how https and unixs URLs are secured.
-type TLS = endpoint.TLSConfig
-
-// ClusterConfig says how a node takes part in a cluster.
-type ClusterConfig = driver.ClusterConfig
 
 // settings is a Config that was understood.
 type settings struct {
@@ -252,37 +221,42 @@ func DefaultConfig() Config {
 	return c
 }
 
+// setDefaults uses etcd's defaults where etcd has the setting.
 func (c *Config) setDefaults() {
-	orDefault(&c.Name, DefaultName)
+	orDefault(&c.Name, "default")
 	orDefault(&c.Datastore, DefaultDatastore)
 	orDefault(&c.AuthToken, auth.SimpleTokens)
 	orDefault(&c.AuthTokenTTL, uint(auth.DefaultTokenTTL/time.Second))
 	orDefault(&c.BcryptCost, uint(auth.DefaultCost))
 	orDefault(&c.AutoCompactionMode, compactor.ModePeriodic)
 	orDefault(&c.AutoCompactionRetention, "0")
-	orDefault(&c.Backup.Retention, DefaultSnapshotRetention)
-	orDefault(&c.Backup.ContinuousInterval, DefaultContinuousInterval)
-	orDefault(&c.Backup.ContinuousLazyInterval, DefaultContinuousLazyInterval)
-	orDefault(&c.Backup.ContinuousRetention, DefaultContinuousRetention)
-	orDefault(&c.HistoryMaxBytes, DefaultHistoryBytes)
-	orDefault(&c.WatchProgressNotifyInterval, DefaultProgressInterval)
+	orDefault(&c.Backup.Retention, service.DefaultRetention)
+	orDefault(&c.Backup.ContinuousInterval, time.Second)
+	orDefault(&c.Backup.ContinuousLazyInterval, time.Minute)
+	orDefault(&c.Backup.ContinuousRetention, defaultContinuousRetention)
+	orDefault(&c.HistoryMaxBytes, defaultHistoryBytes)
+	orDefault(&c.WatchProgressNotifyInterval, 10*time.Minute)
 	orDefault(&c.QuotaBackendBytes, DefaultQuotaBytes)
-	orDefault(&c.MaxRequestBytes, DefaultMaxRequestBytes)
-	orDefault(&c.MaxTxnOps, DefaultMaxTxnOps)
-	orDefault(&c.MaxConcurrentStreams, DefaultMaxConcurrentStreams)
+	orDefault(&c.MaxRequestBytes, 3<<19) // 1.5 MiB
+	orDefault(&c.MaxTxnOps, 128)
+	orDefault(&c.MaxConcurrentStreams, unlimitedStreams)
 	memory := memlimit.Divide(c.MemoryBytes)
 	orDefault(&c.CacheBytes, memory.Values)
 	orDefault(&c.ResponseBytes, memory.Responses)
-	orDefault(&c.GRPCKeepAliveMinTime, DefaultKeepAliveMinTime)
-	orDefault(&c.GRPCKeepAliveInterval, DefaultKeepAliveInterval)
-	orDefault(&c.GRPCKeepAliveTimeout, DefaultKeepAliveTimeout)
-	orDefault(&c.WarningUnaryRequestDuration, DefaultSlowRequest)
-	orDefault(&c.DrainTimeout, DefaultDrainTimeout)
+	orDefault(&c.GRPCKeepAliveMinTime, 5*time.Second)
+	orDefault(&c.GRPCKeepAliveInterval, 2*time.Hour)
+	orDefault(&c.GRPCKeepAliveTimeout, 20*time.Second)
+	orDefault(&c.WarningUnaryRequestDuration, 300*time.Millisecond)
+	orDefault(&c.DrainTimeout, 10*time.Second)
 	orDefault(&c.TLS.MinVersion, "TLS1.2")
 	orDefault(&c.SelfSignedCertValidity, 1)
-	orDefault(&c.Tracing.Address, DefaultTracingAddress)
-	orDefault(&c.Tracing.ServiceName, DefaultTracingServiceName)
-	c.Cluster.SetDefaults()
+	orDefault(&c.Tracing.Address, "localhost:4317")
+	orDefault(&c.Tracing.ServiceName, "etcd")
+	orDefault(&c.Cluster.InitialClusterState, ClusterStateNew)
+	orDefault(&c.Cluster.InitialClusterToken, driver.DefaultClusterToken)
+	orDefault(&c.Cluster.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
+	orDefault(&c.Cluster.ElectionTimeout, clusterspec.DefaultElectionTimeout)
+	orDefault(&c.Cluster.SnapshotCount, clusterspec.DefaultSnapshotCount)
 }
 
 // Validate reports what cannot work, as ErrConfig. Start does it too.
@@ -372,9 +346,9 @@ func (s *settings) resolveData() (err error) {
 
 // validateData leaves to the datastore what its data says of the settings.
 func (s *settings) validateData() error {
-	s.data = driver.Config{Name: s.Name, Cluster: s.Cluster, Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
+	s.data = driver.Config{Name: s.Name, Cluster: s.NodeConfig(), Logger: s.Logger, SelfSignedCertValidity: s.SelfSignedCertValidity, ReusePort: s.SocketReusePort}
 	s.data.Actions, s.data.Host = s.actions, s.Host
-	s.data.S3 = service.S3Options(s.Host, &s.Backup)
+	s.data.S3 = service.S3Options(s.Host, (*service.Config)(&s.Backup))
 	s.data.LazySync = s.LazySync
 	if s.LazySync < 0 {
 		return fmt.Errorf("--lazy-sync %s is negative: use a time such as 1m, or 0 to sync every write", s.LazySync)

@@ -116,9 +116,9 @@
 //
 //   - [Start], [DefaultConfig] and [ErrConfig].
 //   - [Server.Endpoints], [Server.Ready], [Server.LeaderElect], [Server.Wait], [Server.Done], [Server.Err] and [Server.Close].
-//   - The fields of [Config], except Host, Now, Waived and Warnings.
-//   - The fields of [TLS], [BackupConfig], [TracingConfig], [KineConfig] and [KineDatabase].
-//   - The fields of [ClusterConfig], except Shared and Inherit.
+//   - The fields of [Config], except [Internal].
+//   - The fields of [TLS], [ClusterConfig], [BackupConfig], [TracingConfig], [KineConfig] and [KineDatabase].
+//   - [ClusterStateNew] and [ClusterStateExisting].
 //
 // All other exported names, here and in keelson's other packages, may change in any release.
 //

@@ -129,7 +129,7 @@ func (s *settings) checkMembers(src *etcdfile.Reader) error {
 	if s.Cluster.DiscoverySRV != "" {
 		return nil
 	}
-	nodes, err := s.Cluster.Members()
+	nodes, err := s.NodeConfig().Members()
 	if err != nil {
 		return err
 	}

@@ -125,7 +125,7 @@ func (s *settings) peerURLs() []endpoint.URL {
 	if len(urls) == 0 {
 		urls = s.Cluster.InitialAdvertisePeerURLs
 	}
-	members, _ := s.Cluster.Members() // resolve has checked them, and the URLs
+	members, _ := s.NodeConfig().Members() // resolve has checked them, and the URLs
 	for _, m := range members {
 		if len(urls) == 0 && m.Name == s.Name {
 			urls = m.PeerURLs
@@ -167,7 +167,7 @@ func (s *settings) judgeDatastore() (warnings []string) {
 	if s.LazySync > 0 && (isShared || isNode()) {
 		warnings = append(warnings, "--lazy-sync has no effect, because only a single server on SQLite defers syncs: remove it")
 	}
-	if flags := s.Cluster.FlagsForNodes(); len(flags) > 0 && isShared {
+	if flags := s.NodeConfig().FlagsForNodes(); len(flags) > 0 && isShared {
 		warnings = append(warnings, "these flags have no effect on a shared database: remove "+strings.Join(flags, ", "))
 	}
 	return warnings
@@ -186,7 +186,7 @@ func (s *settings) judgeValues() (warnings []string) {
 		"set --advertise-client-urls to an address that clients reach", strings.Join(s.unreachable, ","))
 	warnIf(len(s.weakSuites) > 0, "these cipher suites are insecure, and keelson does not offer them: remove %s from --cipher-suites",
 		strings.Join(s.weakSuites, ","))
-	warnIf(s.HistoryRetention == 0 && (s.HistoryEvents || s.HistoryMaxBytes != DefaultHistoryBytes),
+	warnIf(s.HistoryRetention == 0 && (s.HistoryEvents || s.HistoryMaxBytes != defaultHistoryBytes),
 		"--history-events and --history-max-bytes have no effect without --history-retention: set it to a time such as 24h, or remove them")
 	warnIf(s.HistoryRetention > 0 && s.HistoryRetention <= 12*time.Minute && s.HistoryRetention%time.Minute == 0,
 		"--history-retention keeps the history for only %s, because m means minutes: for months, write days, such as 180d",

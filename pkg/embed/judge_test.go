@@ -36,7 +36,7 @@ func TestExposureIsJudged(t *testing.T) {
 		cfg := tt.cfg
 		cfg.DataDir, cfg.ListenClientURLs = "/nowhere", []string{tt.client}
 		if tt.peer != "" {
-			cfg.Cluster.InitialCluster = DefaultName + "=" + tt.peer
+			cfg.Cluster.InitialCluster = "default" + "=" + tt.peer
 		}
 		set, err := cfg.resolve()
 		if err != nil {

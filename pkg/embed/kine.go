@@ -32,7 +32,11 @@ type KineConfig struct {
 }
 
 // KineDatabase has kine's settings for the connection to PostgreSQL or MySQL.
-type KineDatabase = takeover.Options
+type KineDatabase struct {
+	CAFile, CertFile, KeyFile string
+	SkipVerify                bool // as in kine, only for MySQL and with one of the files
+	MaxConnections            int  // 0 is the default
+}
 
 // withKineDefaults sets the limits that kine's data and clients need.
 func (c Config) withKineDefaults() Config {
@@ -48,7 +52,7 @@ func (c Config) withKineDefaults() Config {
 
 // resolveKine checks what can be checked before the takeover has named the datastore.
 func (c Config) resolveKine() (takeover.Endpoint, *settings, error) {
-	kine, err := takeover.Parse(c.Kine.Endpoint, c.Kine.Database)
+	kine, err := takeover.Parse(c.Kine.Endpoint, takeover.Options(c.Kine.Database))
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: kine's endpoint: %w", ErrConfig, err)
 	}
@@ -108,7 +112,7 @@ func (s *settings) withRestore(ctx context.Context) context.Context {
 	}
 	return takeover.WithRestore(ctx, func(ctx context.Context, to driver.Location) (bool, error) {
 		backups, err := service.New(service.Options{
-			Config: s.Backup, Host: s.Host, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger,
+			Config: service.Config(s.Backup), Host: s.Host, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger,
 		})
 		if err != nil {
 			return false, err

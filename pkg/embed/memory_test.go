@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/memlimit"
+	"github.com/keelson-io/keelson/internal/store"
+	"github.com/keelson-io/keelson/pkg/server"
 )
 
 // TestMemoryBytes gives a server 128 MiB: the defaults become smaller, and what
@@ -19,10 +21,10 @@ func TestMemoryBytes(t *testing.T) {
 		values, responses int64
 		expiry            time.Duration
 	}{
-		{Config{}, DefaultCacheBytes, DefaultResponseBytes, cacheExpiry},
+		{Config{}, store.DefaultCacheBytes, server.DefaultResponseBytes, cacheExpiry},
 		{Config{MemoryBytes: limit}, parts.Values, parts.Responses, cacheExpiry},
-		{Config{MemoryBytes: 12 << 30}, 32 << 20, DefaultResponseBytes, cacheExpiry},
-		{Config{MemoryBytes: limit, CacheBytes: DefaultCacheBytes, ResponseBytes: -1}, DefaultCacheBytes, -1, 0},
+		{Config{MemoryBytes: 12 << 30}, 32 << 20, server.DefaultResponseBytes, cacheExpiry},
+		{Config{MemoryBytes: limit, CacheBytes: store.DefaultCacheBytes, ResponseBytes: -1}, store.DefaultCacheBytes, -1, 0},
 	} {
 		set, err := c.cfg.resolve()
 		if err != nil {

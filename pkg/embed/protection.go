@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/backup/scheduled"
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
@@ -17,9 +18,9 @@ func (c *Config) ownProtection() (own protection.Own) {
 	for setting, has := range map[protection.Setting]bool{
 		protection.Snapshots:           c.Backup.Schedule != "",
 		protection.SnapshotDir:         c.Backup.Dir != "",
-		protection.SnapshotRetention:   c.Backup.Retention != DefaultSnapshotRetention,
+		protection.SnapshotRetention:   c.Backup.Retention != service.DefaultRetention,
 		protection.Continuous:          c.Backup.Continuous != "",
-		protection.ContinuousRetention: c.Backup.ContinuousRetention != DefaultContinuousRetention,
+		protection.ContinuousRetention: c.Backup.ContinuousRetention != defaultContinuousRetention,
 		protection.Encryption:          c.Backup.EncryptTo != "",
 		protection.History:             c.HistoryRetention != 0,
 	} {
@@ -36,11 +37,11 @@ func (c *Config) ownProtection() (own protection.Own) {
 // longerRetentions returns those whose loss would delete backups.
 func (c *Config) longerRetentions() (longer []protection.Setting) {
 	own, _ := scheduled.ParseRetention(c.Backup.Retention) // resolve has checked both
-	usual, _ := scheduled.ParseRetention(DefaultSnapshotRetention)
+	usual, _ := scheduled.ParseRetention(service.DefaultRetention)
 	if own.Count == 0 || own.Count > usual.Count { // 0 is an age, or all
 		longer = append(longer, protection.SnapshotRetention)
 	}
-	if c.Backup.ContinuousRetention > DefaultContinuousRetention {
+	if c.Backup.ContinuousRetention > defaultContinuousRetention {
 		longer = append(longer, protection.ContinuousRetention)
 	}
 	return longer

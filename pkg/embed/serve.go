@@ -108,7 +108,7 @@ func (s *Server) buildHTTP() error {
 	client := set.withPprof(api.Handler())
 	if !set.NoGRPCGateway {
 		s.gateway = gateway.New(gateway.Config{
-			Origins: set.origins, StreamsLimited: set.MaxConcurrentStreams != DefaultMaxConcurrentStreams,
+			Origins: set.origins, StreamsLimited: set.MaxConcurrentStreams != unlimitedStreams,
 			MessageBytes: api.MaxMessageBytes(), BodyBytes: set.memory.Bodies, ReplyBytes: set.memory.Replies,
 			IgnoresName: func(ctx context.Context) bool { return api.IgnoresName(listen.TLSState(ctx)) },
 		})

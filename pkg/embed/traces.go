@@ -14,12 +14,6 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// The defaults of TracingConfig, etcd's.
-const (
-	DefaultTracingAddress     = "localhost:4317"
-	DefaultTracingServiceName = "etcd"
-)
-
 // maxSamplingRate is the rate that traces every request.
 const maxSamplingRate = 1_000_000
 

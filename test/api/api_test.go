@@ -27,11 +27,11 @@ type promise struct {
 // documented must agree with "Compatibility" in pkg/embed/doc.go.
 var documented = promise{
 	names: []string{
-		"Start", "DefaultConfig", "ErrConfig",
+		"Start", "DefaultConfig", "ErrConfig", "ClusterStateNew", "ClusterStateExisting",
 		"Config", "BackupConfig", "ClusterConfig", "KineConfig", "KineDatabase", "TLS", "TracingConfig",
 		"Server", "Server.Close", "Server.Done", "Server.Endpoints", "Server.Err", "Server.LeaderElect", "Server.Ready", "Server.Wait",
 	},
-	except: []string{"Config.Host", "Config.Now", "Config.Waived", "Config.Warnings", "ClusterConfig.Inherit", "ClusterConfig.Shared"},
+	except: []string{"Config.Internal", "Config.Host", "Config.Now", "Config.Warnings", "ClusterConfig.Inherit", "ClusterConfig.Shared"},
 }
 
 func TestReleasedAPI(t *testing.T) {

@@ -28,33 +28,32 @@ const (
 
 const snapshotDirFlag, continuousFlag = "--snapshot-dir", "--continuous-backup"
 
-// Config is embed.BackupConfig, so its fields are public.
+// Config has the fields of embed.BackupConfig, which describes them.
 type Config struct {
-	Schedule  string // --snapshot-schedule: as for cron; empty is never
-	Dir       string // --snapshot-dir: a directory or s3://bucket/prefix; <data-dir>/snapshots if empty
-	Retention string // --snapshot-retention: a number such as 7, or an age such as 30d
+	Schedule  string
+	Dir       string
+	Retention string
 
-	// What follows is for s3:// only; credentials are AWS's variables and files.
-	S3Endpoint  string // --snapshot-s3-endpoint: URL; AWS if empty
-	S3Region    string // --snapshot-s3-region
-	S3CAFile    string // --snapshot-s3-ca-file
-	S3PathStyle bool   // --snapshot-s3-path-style
-	S3SSE       string // --snapshot-s3-sse: AES256, aws:kms or aws:kms:KEY-ID
+	S3Endpoint  string
+	S3Region    string
+	S3CAFile    string
+	S3PathStyle bool
+	S3SSE       string
 
-	Continuous             string        // --continuous-backup: a directory or s3://bucket/prefix; empty is off
-	ContinuousInterval     time.Duration // --continuous-backup-interval
-	ContinuousLazyInterval time.Duration // --continuous-backup-lazy-interval
-	ContinuousRetention    time.Duration // --continuous-backup-retention
-	RestoreIfEmpty         bool          // --restore-if-empty
+	Continuous             string
+	ContinuousInterval     time.Duration
+	ContinuousLazyInterval time.Duration
+	ContinuousRetention    time.Duration
+	RestoreIfEmpty         bool
 
-	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
-	IdentityFile string // --backup-identity-file: age private keys
+	EncryptTo    string
+	IdentityFile string
 
-	RestoreOrigin string // --restore-origin: "own" restores only this machine's backups at startup; "any" if empty
-	MachineName   string // --machine-name: identifies the machine in backups; detected if empty
+	RestoreOrigin string
+	MachineName   string
 
-	S3HostStyle bool   // --snapshot-s3-host-style
-	S3EnvFile   string // --snapshot-s3-env-file: has AWS variables
+	S3HostStyle bool
+	S3EnvFile   string
 }
 
 // S3Options returns the S3 settings in c, which apply to every bucket.

@@ -113,7 +113,7 @@ func (r *recovery) parse(source string) error {
 	case typed("to"):
 		r.to = cli.DataLocation(registry.Directory(cli.Absolute(r.rehearsal)))
 	default:
-		if err := r.parseCluster(server.Cluster); err != nil {
+		if err := r.parseCluster(server.NodeConfig()); err != nil {
 			return err
 		}
 	}

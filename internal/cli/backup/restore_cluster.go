@@ -44,7 +44,7 @@ func (r *recovery) parseCluster(c driver.ClusterConfig) error {
 
 // checkPeers returns a datalog.ErrInUse if another node is running, since it would keep serving the old data.
 func (r *recovery) checkPeers(ctx context.Context) error {
-	c := r.DataFlags.Config.Server.Cluster
+	c := r.DataFlags.Config.Server.NodeConfig()
 	members, _ := c.Members() // parseCluster has checked them
 	members = append(members, registry.Members(r.to.Directory())...)
 	urls := slices.Clone(c.Join)

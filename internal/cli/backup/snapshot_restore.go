@@ -108,7 +108,7 @@ func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) 
 	case typed("initial-cluster") && server.Cluster.InitialCluster == "": // an empty variable
 		return config.Usagef("--initial-cluster does not have this node, %q: set --name", server.Name)
 	case typed("initial-cluster"):
-		r.Config.Cluster = server.Cluster
+		r.Config.Cluster = server.NodeConfig()
 	case typed("initial-advertise-peer-urls"):
 		return config.Usagef("--initial-advertise-peer-urls is for a cluster node: add --initial-cluster name=peer-URL,…")
 	case typed("initial-cluster-token") || server.Cluster.InitialClusterToken != driver.DefaultClusterToken:

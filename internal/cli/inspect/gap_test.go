@@ -46,7 +46,8 @@ func TestGap(t *testing.T) {
 			testaid.Must(t, os.Mkdir(dir+"/backup", 0o700))
 			s := clitest.Embed(t, embed.Config{
 				DataDir: dir + "/data", ListenClientURLs: []string{w.Endpoint}, HistoryRetention: 24 * time.Hour,
-				Now: func() time.Time { return at(minutes.Load()) }, Backup: embed.BackupConfig{Continuous: dir + "/backup", ContinuousInterval: 20 * time.Millisecond},
+				Internal: embed.Internal{Now: func() time.Time { return at(minutes.Load()) }},
+				Backup:   embed.BackupConfig{Continuous: dir + "/backup", ContinuousInterval: 20 * time.Millisecond},
 			})
 			client := clitest.Connect(t, w.Endpoint)
 			put := func(name, data string) {

@@ -170,7 +170,7 @@ func (s *settings) load(environ []string) (*config.Config, error) {
 	environ = slices.DeleteFunc(slices.Clone(environ), func(pair string) bool { return strings.HasPrefix(pair, config.EtcdEnvPrefix) })
 	err = c.Load(f, environ)
 	c.Warnings = append(c.Warnings, overridden(args, environ)...)
-	forNodes := c.Server.Cluster.FlagsForNodes()
+	forNodes := c.Server.NodeConfig().FlagsForNodes()
 	if c.Server.Cluster.ForceNewCluster {
 		forNodes = append(forNodes, "--force-new-cluster")
 	}

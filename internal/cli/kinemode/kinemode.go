@@ -54,7 +54,7 @@ func run(ctx context.Context, s *settings, environ []string) error {
 		return err
 	}
 	c.Server.Host = cli.HostOf(ctx)
-	c.Server.Kine = &embed.KineConfig{Endpoint: s.endpoint, Database: s.database}
+	c.Server.Kine = &embed.KineConfig{Endpoint: s.endpoint, Database: embed.KineDatabase(s.database)}
 	return serve.RunWith(ctx, c, func(log *logrus.Entry) {
 		log.Logger.AddHook(kineFlags{})
 		if len(s.idle) > 0 {

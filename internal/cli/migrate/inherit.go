@@ -33,5 +33,5 @@ func LetInherit(flags *cli.DataFlags, args, environ []string) {
 		Setting:       func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
 		CheckSettings: func(added [][2]string) error { return checkSettings(c.Server.Host, service, added) },
 	}
-	c.Server.Cluster.Inherit = func(peerURL string, shared map[string]string) error { return join.Inherit(m, peerURL, shared) }
+	c.Server.Inherit = func(peerURL string, shared map[string]string) error { return join.Inherit(m, peerURL, shared) }
 }

@@ -59,7 +59,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		flags.Config.ConfigFile = configFile
 	}
 	server, dir := flags.Config.Server, data.Directory()
-	isNode := server.Cluster.InitialCluster != "" || len(server.Cluster.FlagsForNodes()) > 0
+	isNode := server.Cluster.InitialCluster != "" || len(server.NodeConfig().FlagsForNodes()) > 0
 	if dir == "" || !slices.Contains(server.ListenClientURLs, cli.PackagedServer(h)) {
 		return nil, switchover.ErrLayout.Errorf("the keelson service is not a server on SQLite that listens on %s", cli.PackagedServer(h))
 	}
@@ -93,7 +93,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			}
 			return s.Revision, err
 		},
-		Node: server.Cluster, Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
+		Node: server.NodeConfig(), Setting: func(name string) string { return cli.FlagText(flags.Flags.Lookup(name)) },
 		Catalog: backup.ServiceBackups, HasS3Keys: s3config.HasKeys(service.Environ) || flags.Flags.Changed("snapshot-s3-env-file"),
 		OpenStore: backup.ServiceStore,
 		IsBlank: func(ctx context.Context) bool {

@@ -152,7 +152,7 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 		return config.Usagef("no keelson service with a configuration file is installed: add --config-file")
 	}
 	var implied [][2]string
-	if own := driver.ImpliedPeerURL(c.Server.Host, &c.Server.Cluster); own != "" { // earlier releases need it
+	if own := driver.ImpliedPeerURL(c.Server.Host, new(c.Server.NodeConfig())); own != "" { // earlier releases need it
 		implied = append(implied, [2]string{"listen-peer-urls", own})
 	}
 	inherited := generated.InheritedPath(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited))

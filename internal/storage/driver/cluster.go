@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,77 +21,41 @@ const (
 // DefaultClusterToken is the default of etcd.
 const DefaultClusterToken = "etcd-cluster"
 
-// ClusterConfig says how a node takes part in a cluster. It counts if InitialCluster is
-// set, or if the data directory already belongs to a node. Fields that begin with Initial
-// count only at the first start.
+// ClusterConfig has the fields of embed.ClusterConfig, and two of embed.Internal. They are described there.
 type ClusterConfig struct {
-	InitialCluster           string   // --initial-cluster: name=peer-URL,…
-	InitialClusterState      string   // --initial-cluster-state: new or existing
-	InitialClusterToken      string   // --initial-cluster-token
-	InitialAdvertisePeerURLs []string // this node's URLs in InitialCluster if empty
-	ListenPeerURLs           []string // the advertised ones if empty
+	InitialCluster           string
+	InitialClusterState      string
+	InitialClusterToken      string
+	InitialAdvertisePeerURLs []string
+	ListenPeerURLs           []string
 
-	// DiscoverySRV is a domain whose SRV records name the nodes, instead of
-	// InitialCluster (--discovery-srv). DiscoverySRVName is the end of the service's name
-	// (--discovery-srv-name).
 	DiscoverySRV, DiscoverySRVName string
 
-	// TokenFile holds the secret with which the nodes authenticate each other, instead of
-	// PeerTLS (--token-file).
-	TokenFile string
-	// Join has peer URLs of a cluster to which a new node adds itself (--join). With a
-	// ClusterSize, that many new nodes create the cluster if there is none (--cluster-size).
+	TokenFile   string
 	Join        []string
 	ClusterSize int
-	// Shared has the flags, by name, that keelson join copies from this node to a new one.
-	Shared map[string]string
-	// Inherit, unless nil, gets the leader's Shared before this node joins at peerURL. The node waits while it fails.
-	Inherit func(peerURL string, shared map[string]string) error
+	Shared      map[string]string
+	Inherit     func(peerURL string, shared map[string]string) error
 
-	// Witness is the directory or s3:// URL of the record that is the third vote of two nodes,
-	// or "none" to remove it (--witness). It counts if both nodes have the same.
 	Witness string
 
-	// WALDir is a directory on another disk for the write-ahead log of Raft (--wal-dir).
 	WALDir string
 
-	HeartbeatInterval time.Duration // --heartbeat-interval
-	ElectionTimeout   time.Duration // --election-timeout
-	SnapshotCount     uint64        // --snapshot-count
+	HeartbeatInterval time.Duration
+	ElectionTimeout   time.Duration
+	SnapshotCount     uint64
 
-	// CorruptCheckTime is how often the leader compares the data of all nodes with its
-	// own (--corrupt-check-time); 0 means never.
-	CorruptCheckTime time.Duration
-	// InitialCorruptCheck stops a node shortly after its start if its data differs from
-	// that of the other nodes (--feature-gates=InitialCorruptCheck=true).
+	CorruptCheckTime    time.Duration
 	InitialCorruptCheck bool
 
-	// AnyReconfig lets members be added and removed even if the nodes have not been
-	// connected for long (--strict-reconfig-check=false).
 	AnyReconfig bool
 
-	// ForceNewCluster makes this node the only one of its cluster (--force-new-cluster).
-	// raftlog.ForceNewCluster says what may be lost.
 	ForceNewCluster bool
 
-	// PeerTLS secures peer URLs with https (--peer-cert-file and so on). Its
-	// AllowedHostnames are those of --peer-cert-allowed-hostname.
 	PeerTLS endpoint.TLSConfig
 }
 
-// SetDefaults sets the fields that are empty and have a default.
-func (c *ClusterConfig) SetDefaults() {
-	c.InitialClusterState = cmp.Or(c.InitialClusterState, ClusterStateNew)
-	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultClusterToken)
-	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
-	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
-	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
-}
-
-// ImpliedPeerURL returns this machine's URL if a node with a token is given none, or else "". All nodes can so have the same settings.
-func (c *ClusterConfig) ImpliedPeerURL() string { return ImpliedPeerURL(system.Host{}, c) }
-
-// ImpliedPeerURL is the method of that name for the machine h.
+// ImpliedPeerURL returns the URL of the machine h if a node with a token is given none, or else "". All nodes can so have the same settings.
 func ImpliedPeerURL(h system.Host, c *ClusterConfig) string {
 	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
 		return ""
@@ -103,7 +66,7 @@ func ImpliedPeerURL(h system.Host, c *ClusterConfig) string {
 
 // Members parses InitialCluster, which is name=URL,name=URL,… and repeats the name for
 // each URL of a node. The members have no ids yet.
-func (c *ClusterConfig) Members() (members []clusterspec.Member, err error) {
+func (c ClusterConfig) Members() (members []clusterspec.Member, err error) {
 	for _, part := range strings.Split(c.InitialCluster, ",") {
 		if part = strings.TrimSpace(part); part == "" {
 			continue
@@ -130,7 +93,7 @@ func (c *ClusterConfig) Members() (members []clusterspec.Member, err error) {
 }
 
 // FlagsForNodes returns the flags that were set and have an effect only in a cluster.
-func (c *ClusterConfig) FlagsForNodes() (flags []string) {
+func (c ClusterConfig) FlagsForNodes() (flags []string) {
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -172,7 +135,7 @@ var formsCluster = []string{
 
 // CheckShared refuses the settings that ask for a cluster, which a shared database does not need. It accepts
 // all that a single server does. name is the kind of the database.
-func (c *ClusterConfig) CheckShared(name string) error {
+func (c ClusterConfig) CheckShared(name string) error {
 	flags := slices.DeleteFunc(c.FlagsForNodes(), func(flag string) bool { return !slices.Contains(formsCluster, flag) })
 	switch {
 	case c.ForceNewCluster:
