@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/etcddir"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/storage/registry"
@@ -128,7 +129,7 @@ func (a *AccessFlags) openLocation(ctx context.Context, cmd Caller, p Location, 
 	switch p.Kind {
 	case KindData:
 		defer p.StartWait(ctx).End()
-		return p.Data.Source(ctx, a.TempDir, QuietLogger(cmd))
+		return p.Data.Source(ctx, driver.SourceOptions{Aside: a.TempDir, Logger: QuietLogger(cmd)})
 	case KindKine:
 		defer p.StartWait(ctx).End()
 		return a.openKine(ctx, p)

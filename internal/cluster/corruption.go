@@ -176,7 +176,7 @@ func (c *comparer) compareFirst(ctx context.Context) error {
 func (c *comparer) alarm(ctx context.Context, st *store.Store, id uint64, why error) error {
 	c.node.log.WithError(why).WithField("node", fmt.Sprintf("%x", id)).
 		Error("a node's data is damaged, and all nodes refuse writes until the alarm CORRUPT is disarmed: keep its data directory, replace or rescue the node as \"A damaged node\" in docs/cluster-recovery.md describes, and disarm the alarm")
-	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
+	_, err := st.Alarm(auth.Internal(ctx), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT}, 0)
 	return err
 }
 

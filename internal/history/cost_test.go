@@ -11,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undelete"
 	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/aged"
@@ -65,7 +66,7 @@ func TestCost(t *testing.T) {
 	ctx, cfg := t.Context(), config(t)
 	day, err := aged.Generate(ctx, cfg, aged.Small)
 	testaid.Must(t, err)
-	src, err := registry.Directory(cfg.DataDir).Source(ctx, snapshot.Aside{}, cfg.Logger)
+	src, err := registry.Directory(cfg.DataDir).Source(ctx, driver.SourceOptions{Logger: cfg.Logger})
 	testaid.Must(t, err)
 	blobs := &counted{Blobs: archive.InDirectory(cfg.DataDir), names: make(map[string]bool)}
 	r, err := past.WithArchive(ctx, past.OfSource(src, snapshot.Aside{}, nil), blobs, snapshot.Aside{})

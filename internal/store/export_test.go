@@ -51,10 +51,10 @@ func TestExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.delete("a", "z")
-	if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 5}); err != nil {
+	if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 5}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 5}); err != nil {
+	if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_CORRUPT, MemberID: 5}, 0); err != nil {
 		t.Fatal(err)
 	}
 	f.compact(5)

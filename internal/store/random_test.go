@@ -203,7 +203,7 @@ func (w *world) write(mayCompact bool) op {
 		}
 		return op{
 			fmt.Sprintf("alarm %v", r),
-			func(s *Store) (proto.Message, error) { return s.Alarm(ctx, r) },
+			func(s *Store) (proto.Message, error) { return s.Alarm(ctx, r, 0) },
 			func(m *model) (proto.Message, error) { return m.alarm(r) },
 		}
 	case 11:
@@ -269,7 +269,7 @@ func (w *world) read(f *follower) {
 	case 9:
 		w.alone(f, op{
 			"alarms",
-			func(s *Store) (proto.Message, error) { return s.Alarm(ctx, &pb.AlarmRequest{}) },
+			func(s *Store) (proto.Message, error) { return s.Alarm(ctx, &pb.AlarmRequest{}, 0) },
 			func(m *model) (proto.Message, error) { return m.alarm(&pb.AlarmRequest{}) },
 		})
 	}

@@ -177,13 +177,6 @@ func (s *Store) throttle(ctx context.Context, cost int64) error {
 	}
 }
 
-type quotaKey struct{}
-
-// ForQuota marks a request that raises the alarm NOSPACE as caused by another member's quota.
-func ForQuota(ctx context.Context, quota int64) context.Context {
-	return context.WithValue(ctx, quotaKey{}, quota)
-}
-
 // QuotaAlarms returns the members whose quotas have raised the alarm NOSPACE, and for each whether there
 // is room again. ownQuota reports whether this store's quota decides for a member; otherwise the recorded one does.
 func (s *Store) QuotaAlarms(ownQuota func(member uint64) bool) map[uint64]bool {

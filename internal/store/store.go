@@ -447,8 +447,8 @@ func (s *Store) Deleted(ctx context.Context, revision int64) error {
 	return s.deleter.wait(ctx, revision)
 }
 
-// Alarm raises, disarms or lists alarms.
-func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+// Alarm raises, disarms or lists alarms. quota is that of the member whose quota raises NOSPACE, or 0 for a client's request.
+func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest, quota int64) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_GET {
 		if err := s.Fence(ctx); err != nil {
 			return nil, err
@@ -466,7 +466,6 @@ func (s *Store) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespons
 		s.opt.Logger.Warn("the alarm NOSPACE cannot be disarmed while the disk is full: free space on the disk, and the alarm clears")
 	}
 	return submitFor(ctx, s, 0, func(ev *evaluation) (*pb.AlarmResponse, error) {
-		quota, _ := ctx.Value(quotaKey{}).(int64)
 		alarms := ev.alarm(r, quota)
 		return &pb.AlarmResponse{Header: ev.header(), Alarms: alarms}, nil
 	})

@@ -390,7 +390,7 @@ func TestQuota(t *testing.T) {
 	if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("put while the alarm is raised: %v", err)
 	}
-	resp, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: 9, Alarm: pb.AlarmType_NOSPACE})
+	resp, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: 9, Alarm: pb.AlarmType_NOSPACE}, 0)
 	if err != nil || len(resp.Alarms) != 1 {
 		t.Fatalf("disarm: %v, %v", resp, err)
 	}
@@ -418,7 +418,7 @@ func TestDiskFull(t *testing.T) {
 		t.Errorf("alarms: %v", alarms)
 	}
 	for _, action := range []pb.AlarmRequest_AlarmAction{pb.AlarmRequest_DEACTIVATE, pb.AlarmRequest_ACTIVATE, pb.AlarmRequest_DEACTIVATE} {
-		if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: action, MemberID: 9, Alarm: pb.AlarmType_NOSPACE}); err != nil || len(f.Alarms()) != 1 {
+		if _, err := f.Alarm(t.Context(), &pb.AlarmRequest{Action: action, MemberID: 9, Alarm: pb.AlarmType_NOSPACE}, 0); err != nil || len(f.Alarms()) != 1 {
 			t.Errorf("%v: %v, alarms %v", action, err, f.Alarms())
 		}
 	}

@@ -161,7 +161,7 @@ func (p *player) play(line string, more *[]string) string {
 		resp, err := p.Alarm(ctx, &pb.AlarmRequest{
 			Action: pb.AlarmRequest_AlarmAction(pb.AlarmRequest_AlarmAction_value[strings.ToUpper(w.pos[1])]),
 			Alarm:  pb.AlarmType(pb.AlarmType_value[strings.ToUpper(w.pos[2])]), MemberID: 1,
-		})
+		}, 0)
 		return show(err, func() string { return showAlarms(resp.Alarms) })
 	case "history":
 		events, next, err := p.History(ctx, w.word(1), w.word(2), w.int("from"), 1000, true)

@@ -56,7 +56,7 @@ func restoreWithToken(t *testing.T, s *sqlStore, from, token string) {
 	}[s.driver]
 	target, err := place.Target(&driver.Config{Cluster: driver.ClusterConfig{InitialClusterToken: token}, Logger: testaid.NoLog()}, true)
 	testaid.Must(t, err)
-	source, err := datadir.Place(from).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
+	source, err := datadir.Place(from).Source(t.Context(), driver.SourceOptions{Logger: testaid.NoLog()})
 	testaid.Must(t, err)
 	defer source.Close()
 	testaid.Must(t, errorOf(snapshot.Copy(t.Context(), datalog.NewSink(target, datalog.Options{}), source, nil)))

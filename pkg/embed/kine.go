@@ -81,7 +81,7 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 		if err := checkAddresses(ctx, &cfg); err != nil {
 			return err
 		}
-		if cfg.Datastore, cfg.DataDir, err = kine.Take(set.withRestore(ctx), log); err != nil {
+		if cfg.Datastore, cfg.DataDir, err = kine.Take(ctx, log, set.kineRestore()); err != nil {
 			return err
 		}
 		taken, err := cfg.resolve()
@@ -105,12 +105,12 @@ func startOnKine(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// withRestore runs --restore-if-empty during the takeover, after which the datastore is never empty.
-func (s *settings) withRestore(ctx context.Context) context.Context {
+// kineRestore runs --restore-if-empty during the takeover, after which the datastore is never empty.
+func (s *settings) kineRestore() takeover.Restore {
 	if !s.Backup.RestoreIfEmpty {
-		return ctx
+		return nil
 	}
-	return takeover.WithRestore(ctx, func(ctx context.Context, to driver.Location) (bool, error) {
+	return func(ctx context.Context, to driver.Location) (bool, error) {
 		backups, err := service.New(service.Options{
 			Config: service.Config(s.Backup), Host: s.Host, Name: s.Name, DataDir: to.Directory(), Location: to, Log: s.Logger,
 		})
@@ -123,7 +123,7 @@ func (s *settings) withRestore(ctx context.Context) context.Context {
 			return err
 		})
 		return restored, err
-	})
+	}
 }
 
 // checkAddresses fails if an address is unavailable, as when the old kine still listens on it. The

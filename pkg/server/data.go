@@ -50,7 +50,7 @@ type Store interface {
 	LeaseRevoke(ctx context.Context, id int64) (*pb.LeaseRevokeResponse, error)
 	LeaseTimeToLive(*pb.LeaseTimeToLiveRequest) *pb.LeaseTimeToLiveResponse
 	LeaseLeases() *pb.LeaseLeasesResponse
-	Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error)
+	Alarm(ctx context.Context, r *pb.AlarmRequest, quota int64) (*pb.AlarmResponse, error)
 	Alarms() []*pb.AlarmMember
 	Auth() *auth.State
 	Check(context.Context) error

@@ -74,7 +74,7 @@ func (f failingStore) LeaseRevoke(ctx context.Context, _ int64) (*pb.LeaseRevoke
 	return nil, f.fail(ctx)
 }
 
-func (f failingStore) Alarm(ctx context.Context, _ *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+func (f failingStore) Alarm(ctx context.Context, _ *pb.AlarmRequest, _ int64) (*pb.AlarmResponse, error) {
 	return nil, f.fail(ctx)
 }
 

@@ -148,11 +148,11 @@ func (s pairStore) LeaseGrant(ctx context.Context, id, ttl int64) (*pb.LeaseGran
 	return s.Store.LeaseGrant(ctx, id, ttl)
 }
 
-func (s pairStore) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+func (s pairStore) Alarm(ctx context.Context, r *pb.AlarmRequest, quota int64) (*pb.AlarmResponse, error) {
 	if r.Action != pb.AlarmRequest_GET && !s.m.leads() {
 		return nil, store.ErrUnavailable
 	}
-	return s.Store.Alarm(ctx, r)
+	return s.Store.Alarm(ctx, r, quota)
 }
 
 // pairLessor tells the test when somebody asks it.

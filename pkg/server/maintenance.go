@@ -64,7 +64,9 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	}
 	bounded, cancel := s.withTimeout(ctx)
 	defer cancel()
-	resp, err := callStore(withQuota(bounded, r), s.Server, Store.Alarm, r)
+	resp, err := callStore(bounded, s.Server, func(st Store, ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+		return st.Alarm(ctx, r, quotaOf(ctx, r))
+	}, r)
 	return respond(ctx, s.Server, resp, err)
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/keelson-io/keelson/internal/auth"
 	"github.com/keelson-io/keelson/internal/cluster/forward"
-	"github.com/keelson-io/keelson/internal/store"
 )
 
 // quotaKey is the metadata with which a follower tells the leader that its quota raises an alarm.
@@ -32,14 +31,14 @@ func (s *Server) raiseNoSpace(ctx context.Context, leader forward.Leader) {
 	}
 }
 
-// withQuota passes quotaKey on to the store.
-func withQuota(ctx context.Context, r *pb.AlarmRequest) context.Context {
+// quotaOf returns the value of quotaKey, or 0 for a client's request.
+func quotaOf(ctx context.Context, r *pb.AlarmRequest) int64 {
 	values := metadata.ValueFromIncomingContext(ctx, quotaKey)
 	if len(values) == 0 || r.Alarm != pb.AlarmType_NOSPACE {
-		return ctx
+		return 0
 	}
-	quota, _ := strconv.ParseInt(values[0], 10, 64) // 0 makes it a client's alarm
-	return store.ForQuota(ctx, quota)
+	quota, _ := strconv.ParseInt(values[0], 10, 64) // 0 if it is no number
+	return quota
 }
 
 // DisarmNoSpace disarms a member's alarm NOSPACE, through the leader if there is one.

@@ -177,7 +177,7 @@ func rewriteDirectory(ctx context.Context, path string, f *filter) error {
 	if err != nil {
 		return err
 	}
-	src, err := datadir.Place(path).Source(ctx, snapshot.Aside{Beside: path}, quiet)
+	src, err := datadir.Place(path).Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: path}, Logger: quiet})
 	if err != nil {
 		return err
 	}

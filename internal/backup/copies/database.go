@@ -19,7 +19,7 @@ import (
 // KeepDatabase copies a shared database and its history to path, as a single server's data directory.
 // The copy appears complete or not at all.
 func KeepDatabase(ctx context.Context, from driver.Offline, path string, log *logrus.Entry) error {
-	src, err := from.Source(ctx, snapshot.Aside{}, log)
+	src, err := from.Source(ctx, driver.SourceOptions{Logger: log})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/storage/datadir"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 func scanSnapshot(ctx context.Context, path string, fn func(*eventlog.Record) error) error {
@@ -25,7 +26,7 @@ func scanSnapshot(ctx context.Context, path string, fn func(*eventlog.Record) er
 
 // scanDirectory includes the retained history.
 func scanDirectory(ctx context.Context, path string, fn func(*eventlog.Record) error) error {
-	src, err := datadir.Place(path).Source(ctx, snapshot.Aside{Beside: path}, quiet)
+	src, err := datadir.Place(path).Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: path}, Logger: quiet})
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -51,7 +52,7 @@ func (j *Job) carryHistory(ctx context.Context, from Source, data archive.Data) 
 
 // openReplaced opens the data that the job replaces. The command has already reported its problems.
 func (j *Job) openReplaced(ctx context.Context) (snapshot.Source, error) {
-	return j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, logrus.NewEntry(&logrus.Logger{Out: io.Discard}))
+	return j.To.Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: j.To.Directory()}, Logger: logrus.NewEntry(&logrus.Logger{Out: io.Discard})})
 }
 
 // recentVersions returns the versions from a compact revision on, or nil. Replaced data is often

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/sirupsen/logrus"
-
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -20,7 +18,7 @@ type unreadable struct {
 
 func (unreadable) Directory() string { return "" }
 
-func (u unreadable) Source(context.Context, snapshot.Aside, *logrus.Entry) (snapshot.Source, error) {
+func (u unreadable) Source(context.Context, driver.SourceOptions) (snapshot.Source, error) {
 	return nil, u.read
 }
 

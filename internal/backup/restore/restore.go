@@ -184,7 +184,7 @@ func (j *Job) LoneTenant(ctx context.Context, backup mvcc.State, log *logrus.Ent
 }
 
 func (j *Job) oldState(ctx context.Context, log *logrus.Entry) (mvcc.State, error) {
-	old, err := j.To.Source(ctx, snapshot.Aside{Beside: j.To.Directory()}, log)
+	old, err := j.To.Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: j.To.Directory()}, Logger: log})
 	if err != nil {
 		return mvcc.State{}, err
 	}

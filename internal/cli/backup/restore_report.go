@@ -20,6 +20,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -111,7 +112,7 @@ func (r *recovery) losses(ctx context.Context, b *chosen) string {
 	if !r.canOpenOld() {
 		return unknown
 	}
-	src, err := r.To.Source(ctx, r.to.TempDir(), copying.ReplacedLogger(r.cmd))
+	src, err := r.To.Source(ctx, driver.SourceOptions{Aside: r.to.TempDir(), Logger: copying.ReplacedLogger(r.cmd)})
 	if err != nil {
 		return unknown
 	}

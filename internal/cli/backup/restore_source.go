@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -144,7 +145,7 @@ func (r *recovery) openOne(ctx context.Context, c catalog, address string) (rest
 		err = catalog{locations: []string{address}}.errEmpty()
 	default:
 		b.Origin = lineage.Load(dir)
-		b.Source, err = from.Data.Source(ctx, r.to.TempDir(), copying.ReplacedLogger(r.cmd))
+		b.Source, err = from.Data.Source(ctx, driver.SourceOptions{Aside: r.to.TempDir(), Logger: copying.ReplacedLogger(r.cmd)})
 	}
 	return b, err
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/config"
-	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 )
 
 // saveCommand has the settings of keelson snapshot save.
@@ -128,7 +128,7 @@ func writeData(
 ) (count *copying.Tally, size int64, err error) {
 	size, err = savefile.Write(file, force, func(part *os.File) (err error) {
 		wait := from.StartWait(ctx)
-		src, err := from.Data.Source(ctx, snapshot.Aside{}, log)
+		src, err := from.Data.Source(ctx, driver.SourceOptions{Logger: log})
 		wait.End()
 		if err != nil {
 			return err

@@ -21,7 +21,7 @@ func TestExportToKine(t *testing.T) {
 	take := func() {
 		e, err := takeover.Parse("sqlite://"+file, takeover.Options{})
 		testaid.Must(t, err)
-		_, _, err = e.Take(t.Context(), testaid.NoLog())
+		_, _, err = e.Take(t.Context(), testaid.NoLog(), nil)
 		r.text += fmt.Sprintf("takeover: %v\n\n", errors.Join(err, e.Close()))
 	}
 	move := func(from, to string) {

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/mytest"
@@ -134,7 +135,7 @@ func TestHistory(t *testing.T) {
 
 	offline := func() Reader {
 		place := registry.Directory(cfg.DataDir)
-		src, err := place.Source(t.Context(), snapshot.Aside{}, cfg.Logger)
+		src, err := place.Source(t.Context(), driver.SourceOptions{Logger: cfg.Logger})
 		testaid.Must(t, err)
 		r, err := WithArchive(t.Context(), OfSource(src, snapshot.Aside{}, nil), place.History(), snapshot.Aside{})
 		testaid.Must(t, err)
@@ -212,7 +213,7 @@ func TestHistoryInDatabase(t *testing.T) {
 			}
 			place, err := registry.Place(cfg.Datastore, "")
 			testaid.Must(t, err)
-			src, err := place.Source(t.Context(), snapshot.Aside{}, cfg.Logger)
+			src, err := place.Source(t.Context(), driver.SourceOptions{Logger: cfg.Logger})
 			testaid.Must(t, err)
 			r, err := WithArchive(t.Context(), OfSource(src, snapshot.Aside{}, nil), place.History(), snapshot.Aside{})
 			testaid.Must(t, err)

@@ -13,7 +13,7 @@ import (
 
 func (s subject) start() error {
 	return s.with(func(e Endpoint) error {
-		_, _, err := e.Take(s.t.Context(), quiet)
+		_, _, err := e.Take(s.t.Context(), quiet, nil)
 		return err
 	})
 }

@@ -141,7 +141,9 @@ func followLinks(path string) string {
 // memory is an Endpoint without stored data.
 type memory struct{}
 
-func (memory) Take(context.Context, *logrus.Entry) (string, string, error) { return "memory", "", nil }
+func (memory) Take(context.Context, *logrus.Entry, Restore) (string, string, error) {
+return "memory", "", nil
+}
 func (memory) Confirm(context.Context) error                               { return nil }
 func (memory) Close() error                                                { return nil }
 

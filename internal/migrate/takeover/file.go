@@ -66,7 +66,7 @@ func openTable(path string) (*table, error) {
 
 // source opens the data in a directory of keelson.
 func (f *file) source(ctx context.Context, log *logrus.Entry, dir string) (snapshot.Source, error) {
-	return registry.Directory(dir).Source(ctx, snapshot.Aside{Beside: f.dir()}, log)
+	return registry.Directory(dir).Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: f.dir()}, Logger: log})
 }
 
 func (f *file) look(ctx context.Context, log *logrus.Entry, t *table) (s fileStatus, err error) {
@@ -160,7 +160,7 @@ func (f *file) checkMode() error {
 }
 
 // Take implements Endpoint.
-func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+func (f *file) Take(ctx context.Context, log *logrus.Entry, restore Restore) (url, dir string, err error) {
 	if err := f.checkMode(); err != nil {
 		return "", "", err
 	}
@@ -182,7 +182,7 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 	case s.table == open && f.foreignLocks != "":
 		err = f.undetectable()
 	case !s.hasData:
-		err = f.importTable(ctx, log, t)
+		err = f.importTable(ctx, log, restore, t)
 	case s.table == fenced: // an interrupted takeover looks the same as a restored copy of the kept file
 		log.Warnf("ignoring %[1]s, which was imported already. To use it instead and lose all later writes, stop keelson, "+
 			"move %[2]s away, and rename %[1]s%[3]s to %[1]s", f.path, f.dir(), keptSuffix)
@@ -194,7 +194,7 @@ func (f *file) Take(ctx context.Context, log *logrus.Entry) (url, dir string, er
 	return "sqlite", f.dir(), err
 }
 
-func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (err error) {
+func (f *file) importTable(ctx context.Context, log *logrus.Entry, restore Restore, t *table) (err error) {
 	var previous mvcc.State
 	if old := f.dir() + oldSuffix; exists(old) {
 		if previous, err = stateOf(f.source(ctx, log, old)); err != nil {
@@ -204,7 +204,7 @@ func (f *file) importTable(ctx context.Context, log *logrus.Entry, t *table) (er
 	if err := t.create(ctx); err != nil {
 		return err
 	}
-	if restored, err := t.restore(ctx, registry.Directory(f.dir())); restored || err != nil {
+	if restored, err := t.restore(ctx, restore, registry.Directory(f.dir())); restored || err != nil {
 		return err
 	}
 	target, err := registry.Directory(f.dir()).Target(&driver.Config{Logger: log}, false)

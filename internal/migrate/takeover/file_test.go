@@ -25,7 +25,7 @@ func TestKeptFileCopiedBack(t *testing.T) {
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
 	testaid.Must(t, s.with(func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), log)
+		_, _, err := e.Take(t.Context(), log, nil)
 		return err
 	}))
 	if !strings.Contains(said.String(), "which was imported already") {
@@ -76,7 +76,7 @@ func TestMode(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "volume")
 	url := "sqlite://file:" + dir + "/100%.db?mode="
 	take := func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), quiet)
+		_, _, err := e.Take(t.Context(), quiet, nil)
 		return err
 	}
 	s := subject{t, url + "rw"}

@@ -17,7 +17,7 @@ func TestForeignLocks(t *testing.T) {
 	for _, params := range []string{"?vfs=unix-dotfile", "?_journal=WAL&vfs=unix-none", "?nolock=1"} {
 		foreign := subject{t, s.url + params}
 		err := foreign.with(func(e Endpoint) error {
-			_, _, err := e.Take(t.Context(), logrus.NewEntry(logrus.New()))
+			_, _, err := e.Take(t.Context(), logrus.NewEntry(logrus.New()), nil)
 			return err
 		})
 		if !errors.Is(err, ErrRefused) {

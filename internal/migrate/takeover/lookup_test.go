@@ -22,7 +22,7 @@ func TestTableInLaterSchema(t *testing.T) {
 	s.exec("CREATE SCHEMA other")
 	both := subject{t, s.url + "&search_path=other,public"}
 	start := both.with(func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), quiet)
+		_, _, err := e.Take(t.Context(), quiet, nil)
 		return err
 	})
 	if export := both.handBack(Export{Source: keys{"b"}, Force: true}); !errors.Is(start, ErrRefused) || !errors.Is(export, ErrRefused) {

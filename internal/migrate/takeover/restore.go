@@ -10,17 +10,9 @@ import (
 // Restore writes a backup into an empty datastore, and reports whether there was one.
 type Restore func(ctx context.Context, to driver.Location) (bool, error)
 
-type restoreKey struct{}
-
-// WithRestore makes Take try a restore where neither kine nor keelson has ever had data.
-func WithRestore(ctx context.Context, restore Restore) context.Context {
-	return context.WithValue(ctx, restoreKey{}, restore)
-}
-
 // restore reports whether a backup has taken the place of the import.
-func (t *table) restore(ctx context.Context, to driver.Location) (bool, error) {
-	restore, ok := ctx.Value(restoreKey{}).(Restore)
-	if !ok {
+func (t *table) restore(ctx context.Context, restore Restore, to driver.Location) (bool, error) {
+	if restore == nil {
 		return false, nil
 	}
 	state, err := t.state(ctx)

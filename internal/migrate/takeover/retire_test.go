@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/mytest"
@@ -87,7 +87,7 @@ func TestHandedBackData(t *testing.T) {
 		s.write(keys{"a"})
 		place := s.take()
 		testaid.Must(t, s.handBack(Export{}))
-		src, err := place.Source(t.Context(), snapshot.Aside{}, quiet)
+		src, err := place.Source(t.Context(), driver.SourceOptions{Logger: quiet})
 		if err == nil {
 			testaid.Must(t, src.Close())
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
 	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
@@ -26,7 +27,7 @@ func (s subject) kineState() mvcc.State {
 }
 
 func (s subject) keelsonState() mvcc.State {
-	return s.stateOf(s.take().Source(s.t.Context(), snapshot.Aside{}, quiet))
+	return s.stateOf(s.take().Source(s.t.Context(), driver.SourceOptions{Logger: quiet}))
 }
 
 // TestReplacedRevisions: a watcher of replaced data resumes at the next revision, which must be compacted.

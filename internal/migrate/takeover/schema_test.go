@@ -81,7 +81,7 @@ func TestHiddenTable(t *testing.T) {
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
 	testaid.Must(t, s.with(func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), log)
+		_, _, err := e.Take(t.Context(), log, nil)
 		return err
 	}))
 	if !strings.Contains(said.String(), "hides the table public.kine") {
@@ -106,7 +106,7 @@ func TestRestoreIntoNewDatabase(t *testing.T) {
 	}
 	refuses := func(s subject, advice string) {
 		err := s.with(func(e Endpoint) error {
-			_, _, err := e.Take(t.Context(), quiet)
+			_, _, err := e.Take(t.Context(), quiet, nil)
 			return err
 		})
 		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), advice) {
@@ -195,7 +195,7 @@ func useEveryWay(t *testing.T, url string) []error {
 	if restore == nil {
 		restore = im.Abort()
 	}
-	src, export := pgdriver.Place(url).Source(t.Context(), snapshot.Aside{}, quiet)
+	src, export := pgdriver.Place(url).Source(t.Context(), driver.SourceOptions{Logger: quiet})
 	if export == nil {
 		export = src.Close()
 	}

@@ -114,7 +114,7 @@ func TestFenceWarnsOfLeak(t *testing.T) {
 	var said strings.Builder
 	log := logrus.NewEntry(&logrus.Logger{Out: &said, Formatter: new(logrus.TextFormatter), Level: logrus.WarnLevel})
 	testaid.Must(t, s.with(func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), log)
+		_, _, err := e.Take(t.Context(), log, nil)
 		return err
 	}))
 	if !strings.Contains(said.String(), "leaks one database connection per second") {

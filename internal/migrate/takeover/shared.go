@@ -141,7 +141,7 @@ func (c *connection) swapSupersedes(from, to int64) string {
 }
 
 // Take implements Endpoint.
-func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, err error) {
+func (e shared) Take(ctx context.Context, log *logrus.Entry, restore Restore) (url, dir string, err error) {
 	c, err := e.server.connect(ctx, true)
 	if err != nil {
 		return "", "", err
@@ -163,7 +163,7 @@ func (e shared) Take(ctx context.Context, log *logrus.Entry) (url, dir string, e
 	switch {
 	case err != nil:
 	case s.kineIsCurrent():
-		err = c.importTable(ctx, log, s.position)
+		err = c.importTable(ctx, log, restore, s.position)
 	case s.table == open:
 		err = c.refusal(conflict, s)
 	case s.position == 0:
@@ -181,12 +181,12 @@ var errOvertaken = errors.New("another replica has taken over meanwhile")
 
 // importTable imports the table if keelson's log is still at position. The import locks the
 // head of the log, so other replicas wait here, and then find that it has moved.
-func (c *connection) importTable(ctx context.Context, log *logrus.Entry, position int64) error {
+func (c *connection) importTable(ctx context.Context, log *logrus.Entry, restore Restore, position int64) error {
 	place, err := registry.Place(c.datastore, "")
 	if err != nil {
 		return err
 	}
-	if restored, err := c.restore(ctx, place); restored || err != nil {
+	if restored, err := c.restore(ctx, restore, place); restored || err != nil {
 		return err
 	}
 	target, err := place.Target(&driver.Config{Logger: log}, position > 0)
@@ -195,7 +195,7 @@ func (c *connection) importTable(ctx context.Context, log *logrus.Entry, positio
 	}
 	var previous mvcc.State
 	if position > 0 {
-		if previous, err = stateOf(place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)); err != nil {
+		if previous, err = stateOf(place.Source(ctx, driver.SourceOptions{Logger: log, Retired: true})); err != nil {
 			return fmt.Errorf("read the users and roles of keelson's old data (to start without them, remove that data as in docs/kine.md): %w", err)
 		}
 	}
@@ -348,7 +348,7 @@ func (c *connection) openIdle(ctx context.Context, log *logrus.Entry) (snapshot.
 	if err != nil {
 		return nil, err
 	}
-	src, err := place.Source(sqllog.ReadRetired(ctx), snapshot.Aside{}, log)
+	src, err := place.Source(ctx, driver.SourceOptions{Logger: log, Retired: true})
 	if err == nil && src.State().InUse {
 		return nil, errors.Join(errors.New("keelson is running on this database, or was killed a few seconds ago: stop every replica first"), src.Close())
 	}

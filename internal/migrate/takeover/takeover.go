@@ -74,8 +74,9 @@ const (
 // Endpoint is the value of kine's --endpoint. It is used by one goroutine.
 type Endpoint interface {
 	// Take makes keelson's data the current data, and returns the values of --datastore and
-	// --data-dir that serve it. After an error it may be called again.
-	Take(ctx context.Context, log *logrus.Entry) (datastore, dir string, err error)
+	// --data-dir that serve it. After an error it may be called again. Unless restore is nil, Take tries it
+	// where neither kine nor keelson has ever had data.
+	Take(ctx context.Context, log *logrus.Entry, restore Restore) (datastore, dir string, err error)
 
 	// Confirm fails if the data was handed back since Take. A server calls it after it has
 	// opened the data: from then on, HandBack sees that the data is in use.

@@ -67,7 +67,7 @@ func (s subject) handBack(opt Export) error {
 func (s subject) take() (place driver.Offline) {
 	s.t.Helper()
 	testaid.Must(s.t, s.with(func(e Endpoint) error {
-		url, dir, err := e.Take(s.t.Context(), quiet)
+		url, dir, err := e.Take(s.t.Context(), quiet, nil)
 		if err != nil {
 			return err
 		}
@@ -101,7 +101,7 @@ func (s subject) list(src snapshot.Source, err error) string {
 
 func (s subject) keelsonHas(want string) {
 	s.t.Helper()
-	if got := s.list(s.take().Source(s.t.Context(), snapshot.Aside{}, quiet)); got != want {
+	if got := s.list(s.take().Source(s.t.Context(), driver.SourceOptions{Logger: quiet})); got != want {
 		s.t.Fatalf("keelson has %q, want %q", got, want)
 	}
 }
@@ -191,7 +191,7 @@ func TestStartDuringExport(t *testing.T) {
 	s := subject{t, pgtest.ForTest(t, "fsync=off").URL("kine")}
 	s.write(keys{"a"})
 	testaid.Must(t, s.with(func(e Endpoint) error {
-		_, _, err := e.Take(t.Context(), quiet)
+		_, _, err := e.Take(t.Context(), quiet, nil)
 		testaid.Must(t, s.handBack(Export{}))
 		if e.Confirm(t.Context()) == nil {
 			t.Error("keelson serves after the export")
@@ -257,7 +257,7 @@ func TestRefusedKeepsKine(t *testing.T) {
 		testaid.Must(t, err)
 		_, err = c.db.Exec("ALTER TABLE kine ADD compressed int")
 		testaid.Must(t, err)
-		if _, _, err := e.Take(t.Context(), quiet); !errors.Is(err, snapshot.ErrInvalid) {
+		if _, _, err := e.Take(t.Context(), quiet, nil); !errors.Is(err, snapshot.ErrInvalid) {
 			t.Errorf("a table of a newer kine: %v", err)
 		}
 		if state, err := c.table.state(t.Context()); state != open {
@@ -289,7 +289,7 @@ func TestTableLostAfterExport(t *testing.T) {
 			testaid.Must(t, s.handBack(Export{}))
 			s.exec(statement)
 			start := s.with(func(e Endpoint) error {
-				_, _, err := e.Take(t.Context(), quiet)
+				_, _, err := e.Take(t.Context(), quiet, nil)
 				return err
 			})
 			if export := s.handBack(Export{}); !errors.Is(start, ErrRefused) || !errors.Is(export, ErrRefused) {

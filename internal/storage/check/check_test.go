@@ -103,10 +103,10 @@ func change(ctx context.Context, s *store.Store, r *rand.Rand, key func() []byte
 		return nil
 	case 6:
 		request := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_NOSPACE}
-		_, err := s.Alarm(ctx, request)
+		_, err := s.Alarm(ctx, request, 0)
 		if err == nil {
 			request.Action = pb.AlarmRequest_DEACTIVATE
-			_, err = s.Alarm(ctx, request)
+			_, err = s.Alarm(ctx, request, 0)
 		}
 		return err
 	}

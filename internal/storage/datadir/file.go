@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/sirupsen/logrus"
-
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/snapshot"
@@ -47,16 +45,16 @@ func (c databaseCopy) String() string { return string(c) }
 func (c databaseCopy) Directory() string { return filepath.Dir(string(c)) }
 
 // Source implements driver.Offline.
-func (c databaseCopy) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
-	work, err := aside.Database(string(c), layout.Database)
+func (c databaseCopy) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.Source, error) {
+	work, err := opt.Aside.Database(string(c), layout.Database)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c, err)
 	}
-	log, err := sqlite.Open(ctx, sqlite.Options{Dir: work.Dir, Copied: true, Logger: logger})
+	log, err := sqlite.Open(ctx, sqlite.Options{Dir: work.Dir, Copied: true, Logger: opt.Logger})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", c, err), work.Remove())
 	}
-	src, err := datalog.NewSource(ctx, log, logger)
+	src, err := datalog.NewSource(ctx, log, opt.Logger)
 	if err != nil {
 		return nil, errors.Join(err, work.Remove())
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -43,7 +44,7 @@ func TestCopyOfKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	src, err := OfFile(filepath.Join(to, layout.Database)).Source(t.Context(), snapshot.Aside{Beside: to}, testaid.NoLog())
+	src, err := OfFile(filepath.Join(to, layout.Database)).Source(t.Context(), driver.SourceOptions{Aside: snapshot.Aside{Beside: to}, Logger: testaid.NoLog()})
 	if err != nil {
 		t.Fatal(err)
 	}

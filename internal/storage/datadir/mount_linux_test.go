@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -37,7 +36,7 @@ func TestUnwritableDisk(t *testing.T) {
 	if err := unix.Mount("", disk, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Place(dir).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
+	_, err := Place(dir).Source(t.Context(), driver.SourceOptions{Logger: testaid.NoLog()})
 	if !errors.Is(err, unix.EROFS) || !strings.Contains(err.Error(), "copy the whole directory") {
 		t.Fatalf("Source on a read-only disk: %v", err)
 	}
@@ -45,7 +44,7 @@ func TestUnwritableDisk(t *testing.T) {
 	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
-	src, err := Place(copied).Source(t.Context(), snapshot.Aside{}, testaid.NoLog())
+	src, err := Place(copied).Source(t.Context(), driver.SourceOptions{Logger: testaid.NoLog()})
 	if err == nil {
 		err = src.Close()
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -28,15 +29,15 @@ import (
 func (p Place) History() archive.Blobs { return archive.InDirectory(string(p)) }
 
 // Source implements driver.Offline.
-func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
+func (p Place) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.Source, error) {
 	dir := string(p)
 	if _, err := missingFile(dir); err != nil {
 		// Opening the directory would remove the evidence, and the server would not notice.
 		path := filepath.Join(dir, layout.Database)
-		logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, hints.RepairCommand(path))
-		return databaseCopy(path).Source(ctx, aside, logger)
+		opt.Logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, hints.RepairCommand(path))
+		return databaseCopy(path).Source(ctx, opt)
 	}
-	log, err := open(ctx, dir, logger)
+	log, err := open(ctx, dir, opt.Logger)
 	if errors.Is(err, sqlite.ErrLocked) {
 		return nil, fmt.Errorf("%w: stop that process, or read the running server by its address", err)
 	}
@@ -46,13 +47,13 @@ func (p Place) Source(ctx context.Context, aside snapshot.Aside, logger *logrus.
 	if err != nil {
 		return nil, durable.Explain(err, dir)
 	}
-	src, err := datalog.NewSource(ctx, log, logger)
+	src, err := datalog.NewSource(ctx, log, opt.Logger)
 	if err != nil {
 		return nil, err
 	}
 	head, err := log.Head(ctx)
 	if err == nil {
-		err = complete(dir, head, logger)
+		err = complete(dir, head, opt.Logger)
 	}
 	if err != nil {
 		return nil, errors.Join(err, src.Close())

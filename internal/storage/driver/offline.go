@@ -22,9 +22,8 @@ type Offline interface {
 	Directory() string
 
 	// Source returns the data as it is now; datalog.NewSource makes a source from a log.
-	// It changes nothing. Data that must be copied before it can be read is copied with
-	// aside, until the source is closed.
-	Source(ctx context.Context, aside snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error)
+	// It changes nothing.
+	Source(ctx context.Context, opt SourceOptions) (snapshot.Source, error)
 
 	// Check looks for damage and changes nothing; a check.Checker does this for the rows
 	// of a log. An error means that the check did not finish. The report may then have
@@ -40,4 +39,13 @@ type Offline interface {
 	// takes the place of existing data. Nothing is opened; an error says what in cfg
 	// cannot work.
 	Target(cfg *Config, replace bool) (datalog.Target, error)
+}
+
+// SourceOptions are the options of Offline.Source.
+type SourceOptions struct {
+	Logger *logrus.Entry
+	// Aside holds data that must be copied before it can be read, until the source is closed.
+	Aside snapshot.Aside
+	// Retired allows data that was handed back to kine, which may be the last copy.
+	Retired bool
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/mvcc"
 	"github.com/keelson-io/keelson/internal/storage/datadir"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -25,7 +26,7 @@ func (r *repair) carryHistory(ctx context.Context, built string) *archive.Carrie
 	}
 	aside, silent := snapshot.Aside{Beside: r.work}, logrus.New()
 	silent.SetOutput(io.Discard)
-	src, err := datadir.Place(built).Source(ctx, aside, logrus.NewEntry(silent))
+	src, err := datadir.Place(built).Source(ctx, driver.SourceOptions{Aside: aside, Logger: logrus.NewEntry(silent)})
 	if err != nil {
 		return nil
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/check"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
@@ -116,7 +116,7 @@ func TestCheckTables(t *testing.T) {
 		d.findings(t, at, 0)
 		d.exec(t, "DROP TABLE "+prefix+"reader")
 		d.findings(t, at, 1)
-		source, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), snapshot.Aside{}, sharedtest.Quiet())
+		source, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), driver.SourceOptions{Logger: sharedtest.Quiet()})
 		testaid.Must(t, err) // as the advice needs
 		testaid.Must(t, source.Close())
 		d.exec(t, "DELETE FROM "+prefix+"version")

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -61,7 +60,7 @@ func (d database) savedKeys(ctx context.Context, url string) (int64, error) {
 	if d.pg != nil {
 		place = postgres.Place(url)
 	}
-	src, err := place.Source(ctx, snapshot.Aside{}, sharedtest.Quiet())
+	src, err := place.Source(ctx, driver.SourceOptions{Logger: sharedtest.Quiet()})
 	if err != nil {
 		return 0, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/check"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
 )
@@ -27,13 +28,14 @@ type Inspector struct {
 	q     Querier
 	close func() error
 
-	through int64 // seq; see KeepDurable
+	through     int64 // seq; see KeepDurable
+	readRetired bool
 }
 
 // Inspect returns an Inspector for the snapshot q, which end closes.
 func (l *Log) Inspect(q Querier, end func() error) *Inspector {
 	s := liveSnapshot{q, KeepAlive(q)}
-	return &Inspector{l, s, func() error { s.Stop(); return end() }, math.MaxInt64}
+	return &Inspector{log: l, q: s, close: func() error { s.Stop(); return end() }, through: math.MaxInt64}
 }
 
 // Subject is a snapshot for Check, with what its driver knows.
@@ -129,16 +131,17 @@ func (in *Inspector) checkReadable(ctx context.Context) error {
 	return nil
 }
 
-// NewSource returns the data of in, and logs why it may lack the newest writes. logger may be nil.
-func NewSource(ctx context.Context, in *Inspector, logger *logrus.Entry) (snapshot.Source, error) {
+// NewSource returns the data of in, and logs why it may lack the newest writes. opt.Logger may be nil.
+func NewSource(ctx context.Context, in *Inspector, opt driver.SourceOptions) (snapshot.Source, error) {
+	in.readRetired = opt.Retired
 	if refusal := in.log.Hosts.Latest().Refusal; refusal != nil {
-		LogWarnings(logger, []string{hostselect.CannotStart + refusal.Error()})
+		LogWarnings(opt.Logger, []string{hostselect.CannotStart + refusal.Error()})
 	}
 	var replica bool // with a choice of hosts, the Selector has warned of it
 	if !in.log.Hosts.HasChoice() && in.queryRow(ctx, in.log.SQL.Replica).Scan(&replica) == nil && replica {
-		LogWarnings(logger, []string{"reading from a read-only database host, which may lack the newest writes: for current data, use the primary"})
+		LogWarnings(opt.Logger, []string{"reading from a read-only database host, which may lack the newest writes: for current data, use the primary"})
 	}
-	return newLogSource(ctx, &SnapshotLog{Reads: in}, logger)
+	return newLogSource(ctx, &SnapshotLog{Reads: in}, opt.Logger)
 }
 
 // checkLookup finds a batch as servers do. That needs a column and an index that the check of the rows does not.
@@ -254,7 +257,7 @@ func (in *Inspector) Load(ctx context.Context, fn func(*eventlog.Record) error) 
 	if err := in.log.load(ctx, in.q, &ld, kept.add); err != nil {
 		return eventlog.Head{}, fmt.Errorf("load %s: %w", in.log.Database, cmp.Or(in.log.hiddenRows(ctx, in.q), in.log.Errors.Wrap(err)))
 	}
-	if ld.head.Guard&Retired != 0 && ctx.Value(readRetired{}) == nil {
+	if ld.head.Guard&Retired != 0 && !in.readRetired {
 		return eventlog.Head{}, ErrRetiredSource
 	}
 	return kept.head(ld.Result()), nil

@@ -1,9 +1,5 @@
 package sqllog
 
-import (
-	"context"
-)
-
 // Retired is a bit of the guard that marks data as handed back to kine. Setting it changes the
 // guard, so the database refuses the appends of every running instance. An import clears it by
 // adding it again, since hosts are compared by a guard that only grows.
@@ -19,11 +15,4 @@ func (l *Log) failIfRetired(guard int64) error {
 		return l.Fail(errRetired)
 	}
 	return nil
-}
-
-type readRetired struct{}
-
-// ReadRetired lets an Inspector load retired data, which may be the last copy.
-func ReadRetired(ctx context.Context) context.Context {
-	return context.WithValue(ctx, readRetired{}, true)
 }

@@ -10,7 +10,7 @@ import (
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/snapshot"
+	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
@@ -43,7 +43,7 @@ func TestURLWarnings(t *testing.T) {
 			}
 			d.wantWarning(t, at+params, want)
 			logger, hook := logrustest.NewNullLogger()
-			src, err := pick(d, postgres.Place(at+params).Source, mysql.Place(at+params).Source)(t.Context(), snapshot.Aside{}, logrus.NewEntry(logger))
+			src, err := pick(d, postgres.Place(at+params).Source, mysql.Place(at+params).Source)(t.Context(), driver.SourceOptions{Logger: logrus.NewEntry(logger)})
 			testaid.Must(t, err)
 			testaid.Must(t, src.Close())
 			if all := hook.AllEntries(); len(all) == 0 || !strings.Contains(all[0].Message, want) {
@@ -67,7 +67,7 @@ func (d database) sourceWarnings(t *testing.T, at string) (logged string) {
 	t.Helper()
 	logger, hook := logrustest.NewNullLogger()
 	logger.SetLevel(logrus.WarnLevel)
-	src, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), snapshot.Aside{}, logrus.NewEntry(logger))
+	src, err := pick(d, postgres.Place(at).Source, mysql.Place(at).Source)(t.Context(), driver.SourceOptions{Logger: logrus.NewEntry(logger)})
 	testaid.Must(t, err)
 	testaid.Must(t, src.Close())
 	for _, e := range hook.AllEntries() {

@@ -11,8 +11,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/sirupsen/logrus"
-
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
@@ -54,7 +52,7 @@ func (place) String() string { return "memory" }
 func (place) Directory() string { return "" }
 
 // Source implements driver.Offline.
-func (place) Source(context.Context, snapshot.Aside, *logrus.Entry) (snapshot.Source, error) {
+func (place) Source(context.Context, driver.SourceOptions) (snapshot.Source, error) {
 	return nil, errors.New("--datastore=memory cannot be read from outside: only the running server has the data; name the server instead, such as http://127.0.0.1:2379")
 }
 

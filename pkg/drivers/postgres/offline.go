@@ -23,11 +23,11 @@ func advisoryLock(name string) int64 {
 }
 
 // Source implements driver.Offline. The data is one state of the database.
-func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entry) (snapshot.Source, error) {
+func (p Place) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.Source, error) {
 	if set, err := parseURL(string(p)); err == nil { // else Inspect says why
-		sqllog.LogWarnings(logger, set.warnings)
+		sqllog.LogWarnings(opt.Logger, set.warnings)
 	}
-	in, err := Inspect(ctx, string(p), logger)
+	in, err := Inspect(ctx, string(p), opt.Logger)
 	if errors.Is(err, ErrNoSchema) {
 		return nil, fmt.Errorf("%s has no keelson data: check the names of the database and the schema", p)
 	}
@@ -37,7 +37,7 @@ func (p Place) Source(ctx context.Context, _ snapshot.Aside, logger *logrus.Entr
 	if err := in.keepDurable(ctx); err != nil {
 		return nil, errors.Join(err, in.Close())
 	}
-	return sqllog.NewSource(ctx, in.inspector, logger)
+	return sqllog.NewSource(ctx, in.inspector, opt)
 }
 
 // Check implements driver.Offline. It checks one state of the data; instances may run
