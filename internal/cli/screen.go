@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/term"
-	"golang.org/x/text/width"
+	"github.com/rivo/uniseg"
 
 	"github.com/keelson-io/keelson/internal/base/printable"
 )
@@ -53,15 +53,7 @@ func Columns(w io.Writer) int {
 }
 
 // Width returns how many columns a text takes.
-func Width(text string) (columns int) {
-	for _, r := range text {
-		columns++
-		if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide || kind == width.EastAsianFullwidth {
-			columns++
-		}
-	}
-	return columns
-}
+func Width(text string) int { return uniseg.StringWidth(text) }
 
 // Truncate cuts a text that is wider than columns.
 func Truncate(text string, columns int) string {

@@ -180,8 +180,8 @@ func (s *Store) submit(ctx context.Context, cost int64, eval func(*evaluation) e
 		if err == nil {
 			return nil
 		}
-		var need *needValues
-		if !errors.As(err, &need) {
+		need, ok := errors.AsType[*needValues](err)
+		if !ok {
 			return err
 		}
 		values, err := s.values.read(ctx, need.seqs)

@@ -27,6 +27,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/store/compactor"
+	"github.com/keelson-io/keelson/pkg/server"
 )
 
 // Defaults that keelson's commands need. Programs use DefaultConfig.
@@ -34,7 +35,7 @@ const (
 	DefaultDatastore  = "sqlite"
 	DefaultClientURL  = "http://127.0.0.1:2379"
 	DefaultSocketName = "keelson.sock"
-	DefaultQuotaBytes = 2 << 30
+	DefaultQuotaBytes = server.DefaultQuotaBytes
 )
 
 const (
@@ -237,16 +238,16 @@ func (c *Config) setDefaults() {
 	orDefault(&c.HistoryMaxBytes, defaultHistoryBytes)
 	orDefault(&c.WatchProgressNotifyInterval, 10*time.Minute)
 	orDefault(&c.QuotaBackendBytes, DefaultQuotaBytes)
-	orDefault(&c.MaxRequestBytes, 3<<19) // 1.5 MiB
-	orDefault(&c.MaxTxnOps, 128)
+	orDefault(&c.MaxRequestBytes, server.DefaultMaxRequestBytes)
+	orDefault(&c.MaxTxnOps, server.DefaultMaxTxnOps)
 	orDefault(&c.MaxConcurrentStreams, unlimitedStreams)
 	memory := memlimit.Divide(c.MemoryBytes)
 	orDefault(&c.CacheBytes, memory.Values)
 	orDefault(&c.ResponseBytes, memory.Responses)
-	orDefault(&c.GRPCKeepAliveMinTime, 5*time.Second)
-	orDefault(&c.GRPCKeepAliveInterval, 2*time.Hour)
-	orDefault(&c.GRPCKeepAliveTimeout, 20*time.Second)
-	orDefault(&c.WarningUnaryRequestDuration, 300*time.Millisecond)
+	orDefault(&c.GRPCKeepAliveMinTime, server.DefaultKeepAliveMinTime)
+	orDefault(&c.GRPCKeepAliveInterval, server.DefaultKeepAliveInterval)
+	orDefault(&c.GRPCKeepAliveTimeout, server.DefaultKeepAliveTimeout)
+	orDefault(&c.WarningUnaryRequestDuration, server.DefaultSlowRequest)
 	orDefault(&c.DrainTimeout, 10*time.Second)
 	orDefault(&c.TLS.MinVersion, "TLS1.2")
 	orDefault(&c.SelfSignedCertValidity, 1)

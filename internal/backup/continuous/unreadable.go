@@ -34,8 +34,8 @@ func (e *unreadableError) Error() string {
 func (e *unreadableError) Is(target error) bool { return target == errDamaged }
 
 func isUnreadable(err error) bool {
-	var unreadable *unreadableError
-	return errors.As(err, &unreadable)
+	_, ok := errors.AsType[*unreadableError](err)
+	return ok
 }
 
 // get is Bucket.Get that tells an unreadable object from an outage.

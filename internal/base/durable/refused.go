@@ -20,8 +20,8 @@ import (
 // Explain adds to an error why the file system has refused a file in dir, or dir
 // itself, and what there is to do. Every other error, and nil, stays as it is.
 func Explain(err error, dir string) error {
-	var refused *fs.PathError
-	if dir == "" || !errors.As(err, &refused) || !contains(dir, refused.Path) && !contains(refused.Path, dir) {
+	refused, ok := errors.AsType[*fs.PathError](err)
+	if dir == "" || !ok || !contains(dir, refused.Path) && !contains(refused.Path, dir) {
 		return err
 	}
 	switch {

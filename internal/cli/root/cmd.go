@@ -85,8 +85,7 @@ func report(err error, stderr io.Writer) int {
 		}
 		return exitUsage
 	}
-	var logged *cli.LoggedError
-	if !errors.As(err, &logged) {
+	if _, logged := errors.AsType[*cli.LoggedError](err); !logged {
 		fmt.Fprintln(stderr, "keelson:", err)
 	}
 	if errors.Is(err, raftlog.ErrRemoved) {

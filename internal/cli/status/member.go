@@ -203,8 +203,8 @@ func (m *removal) run(ctx context.Context) error {
 	var said time.Time
 	for since := time.Now(); ctx.Err() == nil; {
 		err := m.try(ctx)
-		var t transient
-		if !errors.As(err, &t) {
+		t, ok := errors.AsType[transient](err)
+		if !ok {
 			return m.explain(err)
 		}
 		if ctx.Err() != nil && last != nil { // err is only the interruption

@@ -47,7 +47,7 @@ func (e *StatusError) Error() string { return e.Message }
 
 // Code returns the HTTP status of a StatusError, or 0.
 func Code(err error) int {
-	if status := new(StatusError); errors.As(err, &status) {
+	if status, ok := errors.AsType[*StatusError](err); ok {
 		return status.Code
 	}
 	return 0

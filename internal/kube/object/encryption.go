@@ -78,7 +78,7 @@ func ReadKeys(config []byte) (*Keys, error) {
 		}
 	}
 	if err := yaml.Unmarshal(config, &file); err != nil {
-		if mistyped := (*yaml.TypeError)(nil); errors.As(err, &mistyped) { // its text describes Go types
+		if mistyped, ok := errors.AsType[*yaml.TypeError](err); ok { // its text describes Go types
 			line, _, _ := strings.Cut(mistyped.Errors[0], ":")
 			return nil, fmt.Errorf("encryption configuration: %s does not have the structure of an EncryptionConfiguration", line)
 		}

@@ -69,8 +69,8 @@ func (c *Certs) localRejection(err error, dialled bool) string {
 
 // remoteRejection explains why the other side rejected this one, if its alert shows that.
 func (c *Certs) remoteRejection(err error, dialled bool) string {
-	var remote *net.OpError
-	if !errors.As(err, &remote) || remote.Op != "remote error" {
+	remote, ok := errors.AsType[*net.OpError](err)
+	if !ok || remote.Op != "remote error" {
 		return ""
 	}
 	usage, name := x509.ExtKeyUsageServerAuth, "serverAuth"

@@ -231,8 +231,8 @@ func (s settings) String() string {
 // reason removes from an error of pgx the text that pgx could not parse. The user did not
 // write that text.
 func reason(err error) error {
-	var parse *pgconn.ParseConfigError
-	if !errors.As(err, &parse) {
+	parse, ok := errors.AsType[*pgconn.ParseConfigError](err)
+	if !ok {
 		return err
 	}
 	if cause := parse.Unwrap(); cause != nil {

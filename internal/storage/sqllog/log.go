@@ -182,7 +182,7 @@ func (l *Log) retry(ctx context.Context, timeout time.Duration, fn func(context.
 		}
 		return retry
 	})
-	if late := new(LateError); errors.As(err, &late) {
+	if late, ok := errors.AsType[*LateError](err); ok {
 		return l.Unavailable(late.Cause)
 	}
 	return l.Errors.Wrap(err)

@@ -75,7 +75,7 @@ func (l *Log) readTail(ctx context.Context, after eventlog.Position, limit int) 
 		}
 		return p, err
 	})
-	if lost := new(LostError); errors.As(err, &lost) {
+	if lost, ok := errors.AsType[*LostError](err); ok {
 		err = l.failIfLost(lost.Cause)
 	}
 	return batches, r, err

@@ -162,8 +162,8 @@ func (classifier) Wrap(err error) error { return classify(err) }
 // serverError returns the server's own error in err, or nil. The numbers from 2000 to 2999 belong
 // to client libraries: a proxy such as MySQL Router sends them if it cannot reach the server.
 func serverError(err error) *mysql.MySQLError {
-	var e *mysql.MySQLError
-	if !errors.As(err, &e) || e.Number/1000 == 2 {
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	if !ok || e.Number/1000 == 2 {
 		return nil
 	}
 	return e
@@ -195,7 +195,7 @@ func isFinal(err error) bool {
 // notDone reports whether err proves that a statement has no effect and never will. The
 // statement was its own transaction.
 func notDone(err error) bool {
-	if uncommitted := new(uncommittedError); errors.As(err, &uncommitted) {
+	if _, ok := errors.AsType[*uncommittedError](err); ok {
 		return true
 	}
 	if e := serverError(err); e != nil {

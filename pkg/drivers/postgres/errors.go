@@ -122,8 +122,7 @@ func (classifier) Wrap(err error) error { return classify(err) }
 
 // serverError returns the server's own error in err, or nil.
 func serverError(err error) *pgconn.PgError {
-	var e *pgconn.PgError
-	errors.As(err, &e)
+	e, _ := errors.AsType[*pgconn.PgError](err)
 	return e
 }
 

@@ -194,7 +194,7 @@ func (im *importTx) SetClusterID(ctx context.Context, id string) error {
 
 func (im *importTx) Commit(ctx context.Context) error {
 	err := commit(im.pg, func() error { return im.tx.Commit(context.WithoutCancel(ctx)) })
-	if warned := new(warnedError); errors.As(err, &warned) {
+	if _, ok := errors.AsType[*warnedError](err); ok {
 		if err = im.l.core.RaiseGuard(ctx); err != nil {
 			return fmt.Errorf("%w: the data is there, but may not be on the synchronous standby: %w", eventlog.ErrUnknown, err)
 		}
