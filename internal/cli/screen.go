@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"golang.org/x/term"
 	"github.com/rivo/uniseg"
+	"golang.org/x/term"
 
 	"github.com/keelson-io/keelson/internal/base/printable"
 )

@@ -13,7 +13,7 @@
 //	forward, ticket             passing writes to the leader, exactly once
 //	slowleader, relay           a leader or a follower that makes too little progress
 //	witness, witnessbucket      a third vote beside two nodes
-//	backfill, snapshotlock      sharing the history, and taking turns with snapshots
+//	backfill, snapshotlock      sharing the history, and making one snapshot at a time
 //	liveness                    a failure detector for tests
 //
 // keelson join needs no journal: it derives its job from the machine and the cluster (internal/cluster/join). The servers themselves

@@ -73,9 +73,9 @@ type Node struct {
 	rivals     *rivals
 	departures departures
 
-	neighbors neighbors
-	notes     dutyNotes
-	turns     snapshotlock.Taker
+	neighbors    neighbors
+	notes        dutyNotes
+	snapshotLock snapshotlock.Taker
 
 	lessorTerm atomic.Uint64 // in which the lessor runs, or ran last
 
@@ -179,7 +179,7 @@ func (n *Node) Serve(api *server.Server, clientURLs []string, ready func(), fail
 	n.witness.serve(n.grpc)
 	n.serveRemoval(n.grpc)
 	n.serveDuties(n.grpc)
-	n.serveTurns(n.grpc)
+	n.serveSnapshotLock(n.grpc)
 	n.serveJoin(n.grpc)
 	if n.backfill != nil {
 		n.backfill.Register(n.grpc)

@@ -46,7 +46,7 @@ func (n *Node) Vitals() health.Progress {
 	if v.SnapshotBytes > 0 {
 		p.Snapshot = &health.Transfer{Received: v.ReceivedBytes, Total: v.SnapshotBytes}
 	}
-	if id := n.turns.Behind(); id != 0 {
+	if id := n.snapshotLock.Behind(); id != 0 {
 		p.SnapshotAfter = health.FormatID(id)
 	}
 	if t := v.Takeover; t != nil {

@@ -107,10 +107,10 @@ func checkValue(r *Record, h Header, value []byte) error {
 // Loading checks the records that Log.Load shows: they must be in order, and only those
 // that compaction has deleted may be missing.
 type Loading struct {
-	Floor   int64 // the highest deleted seq
-	Deleted int64 // the number of deleted records
-	Newest  Head  // of the records so far
-	Mark    int64 // seq of the newest KindCompact record so far
+	Floor      int64 // the highest deleted seq
+	Deleted    int64 // the number of deleted records
+	Newest     Head  // of the records so far
+	Compaction int64 // seq of the newest KindCompact record so far
 
 	count int64
 }
@@ -129,7 +129,7 @@ func (l *Loading) Add(r *Record) error {
 	l.Newest.Seq, l.Newest.Position = r.Seq, r.Position
 	switch r.Kind {
 	case KindCompact:
-		l.Mark = r.Seq
+		l.Compaction = r.Seq
 	case KindPut, KindDelete:
 		l.Newest.Revision = max(l.Newest.Revision, r.Revision.Main)
 	}

@@ -95,7 +95,7 @@ func TestLoading(t *testing.T) {
 		if err == nil {
 			err = l.Finish(5, 3)
 		}
-		if tt.want == "" && (err != nil || l.Mark != 5 || l.Newest != eventlog.Head{Position: 3, Seq: 5, Revision: l.Newest.Revision}) {
+		if tt.want == "" && (err != nil || l.Compaction != 5 || l.Newest != eventlog.Head{Position: 3, Seq: 5, Revision: l.Newest.Revision}) {
 			t.Errorf("%s: %v, %+v", name, err, l)
 		}
 		if tt.want != "" && (!errors.Is(err, eventlog.ErrCorrupt) || !strings.Contains(err.Error(), tt.want)) {

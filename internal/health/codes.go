@@ -61,7 +61,7 @@ const (
 	CodeCrashLoop    Code = "crash-loop"
 	CodeJob          Code = "job"
 	CodeWriteStalled Code = "write-stalled"
-	CodeStandby      Code = "standby"
+	CodeNoTakeover   Code = "standby"
 	CodeMemory       Code = "memory"
 	CodeMemoryLimit  Code = "memory-limit"
 	CodeHeartbeat    Code = "heartbeat"
@@ -213,7 +213,7 @@ var codeTable = []struct {
 			"Check the part that the message names. Writes resume by themselves.", "monitoring.md#when-requests-are-slow",
 		},
 		{
-			CodeStandby, problem, "A server could not take over lease expiry or backups, because its test write fails.",
+			CodeNoTakeover, problem, "A server could not take over lease expiry or backups, because its test write fails.",
 			"Fix the cause that the server logs with `could not take over`.", "guarantees.md",
 		},
 		{

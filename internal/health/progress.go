@@ -91,7 +91,7 @@ func (r *Report) judgeProgress(n *Node) {
 	}
 	if unable := n.Progress.Unable; len(unable) > 0 && n.Serving {
 		tasks := strings.ReplaceAll(strings.Trim(fmt.Sprint(unable), "[]"), " ", " and ")
-		r.add(CodeStandby, n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
+		r.add(CodeNoTakeover, n, fmt.Sprintf("%s could not take over %s, because its test write fails.", n.Label(), tasks),
 			`Fix the cause that "could not take over" names in its log. This clears within a minute.`)
 	}
 	if id := n.Progress.SnapshotAfter; id != "" && r.Node(id) != nil {

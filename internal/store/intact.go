@@ -24,12 +24,12 @@ func (l *loader) load(r *eventlog.Record) error {
 	l.deleted = l.deleted || r.Seq != l.seq+1
 	l.sparse = l.sparse || l.deleted
 	reached, next := max(l.revision, l.compacted), r.Revision.Main
-	// A repair deletes damaged keys at the new revision, before its mark.
+	// A repair deletes damaged keys at the new revision, before its compaction.
 	raises := r.Kind == eventlog.KindCompact && next > reached || r.Kind == eventlog.KindDelete && next-reached >= bump.Restore
 	if (raises || endsGap(r, reached)) && !l.deleted && reached > 1 {
 		l.jumps = append(l.jumps, pack.Gap{After: reached, Until: next, Began: l.time})
 	}
-	// If records are missing before the first mark, an ordinary compaction has begun to delete.
+	// If records are missing before the first compaction, an ordinary compaction has begun to delete.
 	if r.Kind == eventlog.KindCompact && (l.compactSeq != 0 || !l.sparse || l.jumps != nil) {
 		l.earlier = append(l.earlier, max(l.compacted, 0))
 	}

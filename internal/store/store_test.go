@@ -237,7 +237,7 @@ func TestCompactionFreesRecords(t *testing.T) {
 	}
 	rev := f.put("k9", "last")
 	f.compact(rev)
-	if n := disk.Records(); n != 2 { // k9 and the compaction mark
+	if n := disk.Records(); n != 2 { // k9 and the compaction record
 		t.Fatalf("%d records are left", n)
 	}
 	if n := f.current().keys.Len(); n != 1 {

@@ -68,7 +68,7 @@ func (b *backend) forBackups() service.Server {
 	s := service.Server{Server: b, Newest: func() *store.Store { return b.newest().store }, IsNode: b.node != nil}
 	if s.IsNode {
 		s.Alone = func() bool { return len(b.node.Members()) == 1 }
-		s.SnapshotTurn = b.node.SnapshotTurn
+		s.LockSnapshots = b.node.LockSnapshots
 	}
 	return s
 }

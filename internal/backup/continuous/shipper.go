@@ -113,7 +113,7 @@ type Shipper struct {
 	Options
 	local bool // the bucket is a directory, which a mount can replace at any time
 
-	standbyPause time.Duration // between the checks of watchLeader
+	offDutyPause time.Duration // between the checks of watchLeader
 
 	mayShipPlain atomic.Bool // RefusePlain was sure
 
@@ -167,7 +167,7 @@ func NewShipper(opt Options) *Shipper {
 	if opt.RefusePlain != nil {
 		s.Bucket = guarded{opt.Bucket, s}
 	}
-	s.standbyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
+	s.offDutyPause = max(auditInterval, 2*opt.Interval, 2*opt.LazyInterval)
 	s.progress.Store(&progress{next: make(chan struct{})})
 	return s
 }
@@ -221,7 +221,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 		case ctx.Err() != nil:
 			return complete
 		case err == nil && final && !leads:
-			return s.finishStandby(ctx)
+			return s.finishOffDuty(ctx)
 		case err == nil && final && s.restorable.Load() == s.progress.Load().timeline:
 			return true
 		case err == nil:

@@ -74,7 +74,7 @@ type Place interface {
 	Tidy(ctx context.Context, prefix string) error
 }
 
-// Options of Backups. All but Standby, Turn, Origin, Held, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
+// Options of Backups. All but OwnCopy, Lock, Origin, Held, ExpireEarlier, OnNodeDisk, FileName, FirstPause and Reserve must be set.
 type Options struct {
 	Schedule  Schedule
 	Retention Retention
@@ -100,12 +100,12 @@ type Options struct {
 	// process can.
 	Mine func() (bool, error)
 
-	// Standby, if set and true, makes another process's backup a minute later if Place does not have it, as when each
+	// OwnCopy, if set and true, makes another process's backup a minute later if Place does not have it, as when each
 	// process has its own directory.
-	Standby func() bool
+	OwnCopy func() bool
 
-	// Turn, if set, waits until no other process makes a backup. The others then wait until release is called, or for limit.
-	Turn func(ctx context.Context, limit time.Duration) (release func(), err error)
+	// Lock, if set, waits until no other process makes a backup. The others then wait until release is called, or for limit.
+	Lock func(ctx context.Context, limit time.Duration) (release func(), err error)
 
 	// Doubt returns the reason if older backups may be better than a new one, so that
 	// they must stay; else an empty text.
@@ -364,7 +364,7 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 		b.removeFailed(ctx)
 		mine, err := b.opt.Mine()
 		b.opt.Metrics.active.Set(truth(mine && err == nil))
-		if err == nil && !mine && (!other || b.opt.Standby == nil || !b.opt.Standby()) {
+		if err == nil && !mine && (!other || b.opt.OwnCopy == nil || !b.opt.OwnCopy()) {
 			if !other {
 				b.log.Debug("a backup is due; another server makes it, and this one only if that server stops")
 			}
@@ -374,14 +374,14 @@ func (b *Backups) due(ctx context.Context, at, until time.Time) {
 			if left <= 0 || !b.sleep(ctx, min(left, lookAgain)) {
 				return
 			}
-			b.standBy(ctx, at)
+			b.refreshFindings(ctx, at)
 			continue
 		}
 		if err == nil {
 			err = b.checkOrigin(ctx)
 		}
 		if err == nil && !b.exists(ctx, at) { // else another server has made it
-			err = b.backupInTurn(ctx, at)
+			err = b.backupLocked(ctx, at)
 		}
 		jobs.Report(ctx, jobs.Backup, err)
 		if err == nil {
@@ -411,8 +411,8 @@ func (b *Backups) exists(ctx context.Context, due time.Time) bool {
 	return !b.last.Before(due) && !b.last.After(wallClock().Add(skew))
 }
 
-// standBy updates the findings of a process that makes no backup, which would clear them.
-func (b *Backups) standBy(ctx context.Context, due time.Time) {
+// refreshFindings updates the findings of a process that makes no backup, which would clear them.
+func (b *Backups) refreshFindings(ctx context.Context, due time.Time) {
 	b.retry(ctx)
 	if b.origin.unconfirmed() {
 		_ = b.checkOrigin(ctx) // the next round repeats it

@@ -477,11 +477,11 @@ func TestMismatch(t *testing.T) {
 	})
 }
 
-func TestStandby(t *testing.T) {
+func TestOwnCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, shared := range []bool{false, true} {
 			f := newFixture(t, "@every 1h", "1")
-			f.opt.Standby = func() bool { return true }
+			f.opt.OwnCopy = func() bool { return true }
 			f.mine.Store(false)
 			f.put(t, name(ourID, 2, time.Now().Add(-30*time.Minute)))
 			if shared {

@@ -20,17 +20,17 @@ import (
 
 const notCleared = "temporary files of an interrupted backup could not be removed"
 
-// backupInTurn makes the backup that was due at a time, unless another process makes it while this one waits.
-func (b *Backups) backupInTurn(ctx context.Context, due time.Time) error {
-	if b.opt.Turn == nil {
+// backupLocked makes the backup that was due at a time, unless another process makes it while this one waits.
+func (b *Backups) backupLocked(ctx context.Context, due time.Time) error {
+	if b.opt.Lock == nil {
 		return b.backup(ctx)
 	}
-	release, err := b.opt.Turn(ctx, 2*b.writeLimit()) // as long again to verify and keep it
+	release, err := b.opt.Lock(ctx, 2*b.writeLimit()) // as long again to verify and keep it
 	if err != nil {
 		return err
 	}
 	defer release()
-	// A process that was cut off from the others has got the turn only because none answered.
+	// A process that was cut off from the others has got the lock only because none answered.
 	if _, err := b.opt.Mine(); err != nil || b.exists(ctx, due) {
 		return err
 	}

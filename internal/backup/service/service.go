@@ -74,7 +74,7 @@ type Server struct {
 	IsNode bool
 	Alone  func() bool // whether the node is its cluster's only member; nil unless IsNode
 
-	SnapshotTurn func(context.Context, time.Duration) (release func(), err error) // backup.Options.Turn; nil unless IsNode
+	LockSnapshots func(context.Context, time.Duration) (release func(), err error) // backup.Options.Lock; nil unless IsNode
 }
 
 // Service runs the backups that are configured, which may be none.

@@ -46,8 +46,8 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Verify:   readSnapshot,
 		Size:     func() int64 { return s.server.Newest().LiveBytes() },
 		Mine:     s.isBackupLeader,
-		Standby:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
-		Turn:     s.server.SnapshotTurn,
+		OwnCopy:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
+		Lock:     s.server.LockSnapshots,
 		Doubt:    s.retentionHold,
 		Others:   s.otherRetentions,
 		Origin:   s.origin(),

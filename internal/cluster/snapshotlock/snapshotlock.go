@@ -5,7 +5,7 @@
 // sees the other and steps back. The node that has waited longest goes first. Nothing is stored, and no clocks
 // are compared.
 //
-// A missing snapshot is worse than two at once. So a node that is down, hangs, or runs a release without turns
+// A missing snapshot is worse than two at once. So a node that is down, hangs, or runs a release without this lock
 // does not hold up the others.
 package snapshotlock
 
@@ -30,7 +30,7 @@ const (
 
 // State is a node's answer to the others. Fields may be added, but not changed.
 type State struct {
-	Claims bool          `json:"claims,omitempty"` // it has the turn, or is about to take it
+	Claims bool          `json:"claims,omitempty"` // it has the lock, or is about to take it
 	Waited time.Duration `json:"waited,omitempty"`
 }
 
@@ -40,8 +40,8 @@ type Peer struct {
 	Ask func(context.Context) (State, error)
 }
 
-// Taker takes turns for one node. The zero value is ready. Calls of Take must not overlap with each other
-// or with a turn.
+// Taker takes the lock for one node. The zero value is ready. Calls of Take must not overlap with each other
+// or with holding the lock.
 type Taker struct {
 	mu      sync.Mutex
 	waiting time.Time // mu; since when; zero if the node does not wait
@@ -73,7 +73,7 @@ func (t *Taker) set(waiting, claim time.Time, behind uint64) {
 	t.waiting, t.claim, t.behind = waiting, claim, behind
 }
 
-// Take waits for the turn, which lasts until release is called, or for limit. It fails only if ctx ends.
+// Take waits for the lock, which lasts until release is called, or for limit. It fails only if ctx ends.
 func (t *Taker) Take(ctx context.Context, limit time.Duration, peers func() []Peer) (release func(), _ error) {
 	var never time.Time
 	release = func() { t.set(never, never, 0) }
@@ -125,7 +125,7 @@ func (a answers) refresh(ctx context.Context, peers []Peer) {
 	maps.DeleteFunc(a, func(_ uint64, last answer) bool { return time.Since(last.at) > answerTerm })
 }
 
-// ahead returns a node that goes before one that has waited so long, or 0. It prefers the one that has the turn.
+// ahead returns a node that goes before one that has waited so long, or 0. It prefers the one that has the lock.
 func (a answers) ahead(waited time.Duration) (first uint64) {
 	for _, id := range slices.Sorted(maps.Keys(a)) {
 		switch other := a[id]; {

@@ -54,7 +54,7 @@ func (c cluster) take(ctx context.Context, i int) (release func(), _ error) {
 	})
 }
 
-// TestOneAtATime: all nodes begin in the same instant, and each wants its next turn at once.
+// TestOneAtATime: all nodes begin in the same instant, and each wants the lock again at once.
 func TestOneAtATime(t *testing.T) {
 	faults := map[string]func(*node){
 		"idle":   func(*node) {},
@@ -89,11 +89,11 @@ func testRounds(t *testing.T, c cluster, size int) {
 			for range rounds {
 				release, err := c.take(ctx, i)
 				if err != nil {
-					t.Errorf("node %d gets no turn: %v", i, err)
+					t.Errorf("node %d gets no lock: %v", i, err)
 					return
 				}
 				if running.Add(1) > 1 {
-					t.Error("two nodes have the turn")
+					t.Error("two nodes have the lock")
 				}
 				mu.Lock()
 				order = append(order, i)
@@ -112,7 +112,7 @@ func testRounds(t *testing.T, c cluster, size int) {
 	}
 }
 
-// TestHolder: how long a node waits, by what becomes of the one that has the turn.
+// TestHolder: how long a node waits, by what becomes of the one that has the lock.
 func TestHolder(t *testing.T) {
 	for name, c := range map[string]struct {
 		then func(holder *node, release func())
@@ -148,7 +148,7 @@ func TestHolder(t *testing.T) {
 			})
 			_, err = nodes.take(t.Context(), 1)
 			if late := time.Since(due); err != nil || late < -time.Second || late > 3*askTimeout || nodes[1].Behind() != 0 {
-				t.Errorf("%s: the turn comes %v late: %v", name, late, err)
+				t.Errorf("%s: the lock comes %v late: %v", name, late, err)
 			}
 		})
 	}

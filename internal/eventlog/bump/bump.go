@@ -30,7 +30,7 @@ import (
 )
 
 // Key is put and deleted to raise the revision of a log that is in use. Running servers of every release follow
-// a put to its revision, whereas a compaction mark raises the revision only when the log is loaded.
+// a put to its revision, whereas a compaction record raises the revision only when the log is loaded.
 const Key = rolemark.Reserved + "gap"
 
 const (

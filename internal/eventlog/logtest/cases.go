@@ -41,7 +41,7 @@ func testKinds(t *testing.T, h Harness) {
 		eventlog.Record{Kind: eventlog.KindAuthEnable, Version: 1},
 		eventlog.Record{Kind: eventlog.KindLogin, Key: []byte("token")},
 	)
-	s.append(mark(1))
+	s.append(compaction(1))
 	s.append(append(puts(3, 100), grant(5), del("b"))...)
 	s.check()
 	s.values(1, 2, 3, 4, 5, 6, 10)
@@ -181,7 +181,7 @@ func testCompact(t *testing.T, h Harness) {
 	s.append(put("a", "2"), put("b", "1")) // 2 3
 	s.append(del("b"))                     // 4
 	s.append(put("c", "1"))                // 5
-	s.append(mark(3))                      // 6
+	s.append(compaction(3))                // 6
 	s.append(put("d", "1"))                // 7
 	s.compact()
 	s.check()
@@ -199,13 +199,13 @@ func testCompact(t *testing.T, h Harness) {
 	s.check()
 }
 
-// testCompactEverything leaves only the mark, and later deletes the older mark too. The
+// testCompactEverything leaves only the compaction, and later deletes the older compaction too. The
 // head does not move.
 func testCompactEverything(t *testing.T, h Harness) {
 	s := open(t, h)
 	s.append(put("a", "1"), put("b", "1"))
 	s.append(del("a"), del("b"))
-	s.append(mark(2))
+	s.append(compaction(2))
 	s.compact(1, 2, 3, 4)
 	s.check()
 	if got := s.model.head(); got.Revision != 2 || got.Seq != 5 || got.Position != 3 {
@@ -213,7 +213,7 @@ func testCompactEverything(t *testing.T, h Harness) {
 	}
 	s.append(put("c", "1"))
 	s.append(del("c"))
-	s.append(mark(4))
+	s.append(compaction(4))
 	s.compact(5, 6, 7)
 	s.check()
 	s.tail(5, 1)
@@ -230,7 +230,7 @@ func testCompactInBatch(t *testing.T, h Harness) {
 		for range 4 {
 			s.append(put("a", "1"), put("b", "2"), put("c", "3"))
 		}
-		s.append(mark(4))
+		s.append(compaction(4))
 		s.compact(gone)
 		s.check()
 	}
@@ -241,7 +241,7 @@ func testDefragment(t *testing.T, h Harness) {
 	for range 20 {
 		s.append(puts(20, 4000)...)
 	}
-	s.append(mark(20))
+	s.append(compaction(20))
 	full := s.log.Size()
 	var seqs []int64
 	for seq := int64(1); seq <= 390; seq++ {
@@ -317,7 +317,7 @@ func testLostAnswer(t *testing.T, h Harness) {
 func testCancelled(t *testing.T, h Harness) {
 	s := open(t, h)
 	s.append(put("a", "1"), put("a", "2"))
-	s.append(mark(1))
+	s.append(compaction(1))
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	expect := func(method string, err error) bool {
@@ -431,7 +431,7 @@ func testShared(t *testing.T, h Harness) {
 	}
 	other.model = s.model
 	other.compare()
-	other.append(mark(2))
+	other.append(compaction(2))
 	other.compact(1)
 	s.model = other.model
 	s.compare()

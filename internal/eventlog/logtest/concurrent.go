@@ -92,7 +92,7 @@ func testCompactBesideAppend(t *testing.T, h Harness) {
 	for range 10 {
 		s.append(puts(200, 100)...)
 	}
-	s.append(mark(10))
+	s.append(compaction(10))
 	var seqs []int64
 	for seq := int64(1); seq <= 2000; seq++ {
 		if seq%10 != 0 {
@@ -142,7 +142,7 @@ func testRandom(t *testing.T, h Harness) {
 				}
 			},
 			"compact": func(rt *rapid.T) {
-				below := s.model.mark()
+				below := s.model.compaction()
 				if below < 2 {
 					rt.Skip("nothing to compact")
 				}
@@ -189,7 +189,7 @@ func drawRecords(rt *rapid.T, m *model) []eventlog.Record {
 		case 2:
 			return grant(rapid.Int64Range(1, 5).Draw(rt, "lease"))
 		case 3:
-			return mark(m.head().Revision)
+			return compaction(m.head().Revision)
 		}
 		return put(key, string(pattern(len(m.batches), rapid.SampledFrom([]int{0, 1, 30, 3000, 9000}).Draw(rt, "size"))))
 	})

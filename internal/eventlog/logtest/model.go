@@ -45,15 +45,15 @@ func (m *model) head() eventlog.Head {
 	return head
 }
 
-// mark returns the seq of the newest compaction's record, or 0 if there is none.
-func (m *model) mark() int64 {
-	mark := int64(0)
+// compaction returns the seq of the newest compaction's record, or 0 if there is none.
+func (m *model) compaction() int64 {
+	compaction := int64(0)
 	for _, r := range m.records() {
 		if r.Kind == eventlog.KindCompact {
-			mark = r.Seq
+			compaction = r.Seq
 		}
 	}
-	return mark
+	return compaction
 }
 
 // next makes a batch of these records that continues the log. It fills in seqs and
@@ -136,7 +136,7 @@ func grant(id int64) eventlog.Record {
 	return eventlog.Record{Kind: eventlog.KindLeaseGrant, Lease: id, TTL: 60}
 }
 
-func mark(revision int64) eventlog.Record {
+func compaction(revision int64) eventlog.Record {
 	return eventlog.Record{Kind: eventlog.KindCompact, Revision: eventlog.Revision{Main: revision}}
 }
 

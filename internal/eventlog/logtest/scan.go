@@ -75,7 +75,7 @@ func testScan(t *testing.T, h Harness) {
 	for range 5 {
 		s.append(puts(700, 1000)...)
 	}
-	s.append(mark(s.model.head().Revision))
+	s.append(compaction(s.model.head().Revision))
 	s.compact(1, 3, 700, 701, 702)
 	scan = s.scan()
 	want := s.model.left()
@@ -112,7 +112,7 @@ func testScan(t *testing.T, h Harness) {
 func testScanBeside(t *testing.T, h Harness) {
 	s := open(t, h)
 	s.append(puts(3000, 1000)...)
-	s.append(mark(s.model.head().Revision))
+	s.append(compaction(s.model.head().Revision))
 	first := s.scan()
 	want := s.model.left()
 	compacted := make(chan error, 1)
@@ -150,7 +150,7 @@ func testScanBeside(t *testing.T, h Harness) {
 func testScanHolds(t *testing.T, h Harness) {
 	s := open(t, h)
 	s.append(puts(3000, 1000)...)
-	s.append(mark(s.model.head().Revision))
+	s.append(compaction(s.model.head().Revision))
 	scan := s.scan()
 	want := s.model.left()
 	var seqs []int64
@@ -195,7 +195,7 @@ func testScanShared(t *testing.T, h Harness) {
 		}
 	}()
 	other.load()
-	m := other.append(mark(1))
+	m := other.append(compaction(1))
 	other.compact(1, 2)
 	s.model = other.model
 	deleted := make(chan error, 2)
@@ -213,7 +213,7 @@ func testScanShared(t *testing.T, h Harness) {
 	}
 	want := other.model.left()
 	other.append(put("a", "1"))
-	other.append(mark(2))
+	other.append(compaction(2))
 	go func() { deleted <- other.log.Compact(context.Background(), []int64{3, 4, 2000}) }()
 	s.scanned(scan, want)
 	s.model = other.model

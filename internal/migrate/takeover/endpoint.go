@@ -142,10 +142,10 @@ func followLinks(path string) string {
 type memory struct{}
 
 func (memory) Take(context.Context, *logrus.Entry, Restore) (string, string, error) {
-return "memory", "", nil
+	return "memory", "", nil
 }
-func (memory) Confirm(context.Context) error                               { return nil }
-func (memory) Close() error                                                { return nil }
+func (memory) Confirm(context.Context) error { return nil }
+func (memory) Close() error                  { return nil }
 
 func (memory) HandBack(context.Context, *logrus.Entry, Export) (string, error) {
 	return "", refusef("a datastore in memory cannot be written to")

@@ -3,7 +3,7 @@
 //
 // The log looks like that of a server that has seen the whole history. First leases are
 // granted; then come the versions of the keys, with whole revisions in each batch, and
-// last a compaction mark. The same snapshot always makes the same log, batch by batch.
+// last a compaction record. The same snapshot always makes the same log, batch by batch.
 package datalog
 
 import (

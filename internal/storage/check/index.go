@@ -45,7 +45,7 @@ type alarm struct {
 }
 
 // suspect is kept small: in a restored snapshot every key may be one, until the
-// compaction mark at the end.
+// compaction record at the end.
 type suspect struct {
 	what            suspicion
 	key             string

@@ -29,8 +29,8 @@ type records struct {
 	last   eventlog.Revision // of the last put or delete
 	broken bool              // something between last and this row is missing or unknown
 
-	mark      int64 // seq of the newest compaction
-	compacted int64
+	compaction int64 // seq of the newest compaction
+	compacted  int64
 
 	index   *index
 	newest  eventlog.Record // without key and value
@@ -87,7 +87,7 @@ func (rs *records) add(r *Row) {
 		rs.order(&rec)
 	}
 	if rec.Kind == eventlog.KindCompact {
-		rs.mark = rec.Seq
+		rs.compaction = rec.Seq
 		rs.compacted = max(rs.compacted, rec.Revision.Main)
 	}
 	rs.index.add(&rec)
@@ -225,6 +225,6 @@ func (rs *records) finish(newest int64) {
 		rs.Found(KindOrder, "the newest revision", "it is %d: no revisions are left for writes", rs.Revision)
 	}
 	if rs.compacted > rs.Revision {
-		rs.Found(KindCompact, where(rs.mark), "compacted up to revision %d, but the newest revision is %d", rs.compacted, rs.Revision)
+		rs.Found(KindCompact, where(rs.compaction), "compacted up to revision %d, but the newest revision is %d", rs.compacted, rs.Revision)
 	}
 }

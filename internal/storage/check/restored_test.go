@@ -85,7 +85,7 @@ func move(t *testing.T, from string, to snapshot.Sink) {
 }
 
 // TestRestoredPostgresNeverCompacted: if the source was never compacted, the check does
-// not miss a compaction mark, even if the import has replaced other data.
+// not miss a compaction record, even if the import has replaced other data.
 func TestRestoredPostgresNeverCompacted(t *testing.T) {
 	url := pgtest.ForTest(t).URL("postgres")
 	from := crafted(t, []eventlog.Record{grant(1, 60), put("a", 2, 0, 2, 1, 1), put("b", 3, 0, 3, 1, 0), put("a", 4, 0, 2, 2, 0)})

@@ -36,11 +36,11 @@ type Rows struct {
 	Bytes  int64 // of headers, keys and values
 	Unread int   // ranges that could not be read
 
-	Seq      int64             // of the newest record
-	Position eventlog.Position // of the newest record
-	Revision int64             // the newest revision of a put or delete
-	Batch    []byte            // the stored id of the newest batch, or nil
-	Mark     int64             // seq of the newest compaction
+	Seq        int64             // of the newest record
+	Position   eventlog.Position // of the newest record
+	Revision   int64             // the newest revision of a put or delete
+	Batch      []byte            // the stored id of the newest batch, or nil
+	Compaction int64             // seq of the newest compaction
 }
 
 // Unknown stands for the seq of the newest row if that cannot be read. No log has that
@@ -66,7 +66,7 @@ func (c *Checker) Check(ctx context.Context, src Source, newest int64, k Counter
 	rs.finish(newest)
 	return Rows{
 		Count: rs.n, Bytes: rs.bytes, Unread: rs.unread,
-		Seq: rs.newest.Seq, Position: rs.newest.Position, Revision: rs.last.Main, Batch: rs.batchID, Mark: rs.mark,
+		Seq: rs.newest.Seq, Position: rs.newest.Position, Revision: rs.last.Main, Batch: rs.batchID, Compaction: rs.compaction,
 	}, nil
 }
 

@@ -219,8 +219,8 @@ func (c *checker) database(ctx context.Context, in *sqlite.Inspector) (eventlog.
 	if err != nil {
 		return 0, err
 	}
-	if k.Deleted > 0 && rows.Mark <= k.Floor && rows.Unread == 0 {
-		c.Found(check.KindCompact, "kept", "records are deleted up to %d, but the newest compaction is record %d", k.Floor, rows.Mark)
+	if k.Deleted > 0 && rows.Compaction <= k.Floor && rows.Unread == 0 {
+		c.Found(check.KindCompact, "kept", "records are deleted up to %d, but the newest compaction is record %d", k.Floor, rows.Compaction)
 	}
 	if rows.Unread == 0 { // else it is not known where the database ends
 		err = c.journal(in, rows.Position)

@@ -66,8 +66,8 @@ func checkCounters(c *check.Checker, h *logstate.Counters, rows *check.Rows, ove
 	if size := rows.Bytes + overhead*rows.Count; rows.Unread == 0 && h.Appended-h.Freed != size {
 		c.Found(check.KindCounters, place, "the records have %d bytes, but the counter for the quota has %d", size, h.Appended-h.Freed)
 	}
-	// An import replaces all records before it, and may have no compaction mark.
-	if h.Deleted > 0 && h.Deleted < h.Floor && rows.Mark <= h.Floor && rows.Unread == 0 {
-		c.Found(check.KindCompact, "kept", "records are deleted up to %d, but the newest compaction is record %d", h.Floor, rows.Mark)
+	// An import replaces all records before it, and may have no compaction record.
+	if h.Deleted > 0 && h.Deleted < h.Floor && rows.Compaction <= h.Floor && rows.Unread == 0 {
+		c.Found(check.KindCompact, "kept", "records are deleted up to %d, but the newest compaction is record %d", h.Floor, rows.Compaction)
 	}
 }

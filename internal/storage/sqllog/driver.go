@@ -72,7 +72,7 @@ type SQL struct {
 	LessorTaken   string // -> whether an instance holds the lessor row
 	NewLessor     string // creates the lessor row; only shown as advice
 	Replica       string // -> whether the server is a read-only replica
-	Mark          string // -> seq, header of the newest compaction mark; no row if there is none
+	Compaction    string // -> seq, header of the newest compaction record; no row if there is none
 	CatchUp       string // returns once the server has applied all commits; empty if it never lags
 }
 

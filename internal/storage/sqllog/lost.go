@@ -78,14 +78,14 @@ func (l *Log) compacted(ctx context.Context) (int64, error) {
 	var row eventlog.Row
 	err := l.Retry(ctx, pageTimeout, func(ctx context.Context) error {
 		return l.Pool.With(ctx, func(c Conn) error {
-			return c.Each(ctx, l.SQL.Mark, nil, []any{&row.Seq, &row.Header}, func() error { return nil })
+			return c.Each(ctx, l.SQL.Compaction, nil, []any{&row.Seq, &row.Header}, func() error { return nil })
 		})
 	})
 	if err != nil || row.Seq == 0 {
 		return 0, err
 	}
-	mark, err := row.Loaded()
-	return mark.Revision.Main, err
+	compaction, err := row.Loaded()
+	return compaction.Revision.Main, err
 }
 
 // newEpoch raises the revision above everything in seen if the database has lost part of
@@ -113,8 +113,8 @@ func (l *Log) newEpoch(ctx context.Context, c Conn, seen *logstate.Past, proven 
 		if err != nil || batch == nil {
 			return err
 		}
-		a, mark := encode(batch, h.Place), &batch.Records[0]
-		if err := c.Exec(ctx, l.SQL.NewEpoch, int64(mark.Position), mark.Seq, mark.Revision.Main, batch.ID[:], h.Appended+a.Bytes); err != nil {
+		a, compaction := encode(batch, h.Place), &batch.Records[0]
+		if err := c.Exec(ctx, l.SQL.NewEpoch, int64(compaction.Position), compaction.Seq, compaction.Revision.Main, batch.ID[:], h.Appended+a.Bytes); err != nil {
 			return err
 		}
 		return c.Insert(ctx, a)

@@ -131,7 +131,7 @@ func (db *modelDB) open() *sqllog.Log {
 		Conns: 8, ScanStarts: 1, DeleteRows: 5, ErrUnavailable: errors.New("the model is unavailable"), ErrLost: errModelLost,
 		SQL: sqllog.SQL{
 			Counters: "Counters", Load: "Load", Missing: "Missing", Batches: "Batches", Size: "Size", LockHead: "LockHead", NewEpoch: "NewEpoch",
-			Name: "Name", Behind: "Behind", DeleteFuture: "Nothing", Leave: "Leave", Mark: "Mark",
+			Name: "Name", Behind: "Behind", DeleteFuture: "Nothing", Leave: "Leave", Compaction: "Compaction",
 		},
 		Steps:    sqllog.StepSQL{Read: "ReadStep", Count: "CountStep"},
 		Statuses: sqllog.RosterSQL{Prune: "Nothing"},
@@ -299,11 +299,11 @@ func (m *modelTables) query(statement string, args []any) (result [][]any) {
 		for _, position := range args[0].([]int64) {
 			add(position, m.first(eventlog.Position(position)).Batch)
 		}
-	case "Load", "Mark":
+	case "Load", "Compaction":
 		for _, r := range m.rows {
 			if statement == "Load" && r.Seq > args[0].(int64) {
 				add(r.Seq, r.Header, r.Key)
-			} else if statement == "Mark" && m.appended[r.Seq-1].Kind == eventlog.KindCompact {
+			} else if statement == "Compaction" && m.appended[r.Seq-1].Kind == eventlog.KindCompact {
 				result = [][]any{{r.Seq, r.Header}}
 			}
 		}

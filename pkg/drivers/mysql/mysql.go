@@ -103,7 +103,7 @@ func newLog(set *settings, opt Options) *Log {
 			Name: selectName, Rows: selectRows, Newest: selectNewest, Instances: selectInstances, Expired: selectExpired,
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectNotInnoDB, Unindexed: selectUnindexed, LessorTaken: selectTaken, HadLessor: selectHadLessor, Importing: selectMark,
-			Replica: "SELECT NOT " + writable, Mark: selectCompaction, Reported: selectReported,
+			Replica: "SELECT NOT " + writable, Compaction: selectCompaction, Reported: selectReported,
 			NewLessor: "INSERT INTO `" + set.database + "`.keelson_lessor VALUES (1, '', UTC_TIMESTAMP(6), 0)",
 			CatchUp:   updateGuard, // a write waits until the server has caught up
 		},

@@ -135,7 +135,7 @@ func newLog(set *settings, opt Options) *Log {
 			ClusterID: selectClusterID, InitClusterID: initClusterID, TimeLeft: selectTimeLeft, Behind: selectBehind, DeleteFuture: deleteFuture,
 			Unsafe: selectUnlogged(set.schema), Unindexed: selectUnindexed(set.schema),
 			Hidden: selectHidden(set.schema), Complete: selectComplete, LessorTaken: selectTaken, HadLessor: selectHadLessor,
-			Replica: "SELECT pg_is_in_recovery()", Mark: selectCompaction, Reported: selectReported,
+			Replica: "SELECT pg_is_in_recovery()", Compaction: selectCompaction, Reported: selectReported,
 			TablesID:  "SELECT coalesce(to_regclass('keelson.head')::oid::bigint, 0)",
 			NewLessor: inSchema("INSERT INTO keelson.lessor VALUES (1, '', now())", set.schema),
 		},

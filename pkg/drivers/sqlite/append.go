@@ -217,10 +217,10 @@ func (l *Log) commit() error {
 // head describes the newest batch. It belongs to the holder of writer's token, but
 // everybody may read the position.
 type head struct {
-	position atomic.Int64
-	seq      int64
-	revision int64 // newest main revision; 0 until Load
-	mark     int64 // seq of the newest KindCompact record; 0 until Load
+	position   atomic.Int64
+	seq        int64
+	revision   int64 // newest main revision; 0 until Load
+	compaction int64 // seq of the newest KindCompact record; 0 until Load
 }
 
 // now returns the head in the form that other packages use.
@@ -251,7 +251,7 @@ func (h *head) note(batch *eventlog.Batch) {
 		h.seq = r.Seq
 		switch r.Kind {
 		case eventlog.KindCompact:
-			h.mark = r.Seq
+			h.compaction = r.Seq
 		case eventlog.KindPut, eventlog.KindDelete:
 			h.revision = max(h.revision, r.Revision.Main)
 		}

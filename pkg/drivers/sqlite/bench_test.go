@@ -39,8 +39,8 @@ func (f *filler) append(t testing.TB, n int) {
 	f.position++
 }
 
-// mark appends a compaction mark.
-func (f *filler) mark(t testing.TB) {
+// compaction appends a compaction record.
+func (f *filler) compaction(t testing.TB) {
 	f.seq++
 	f.position++
 	err := f.log.Append(context.Background(), &eventlog.Batch{ID: eventlog.NewBatchID(), Base: f.position - 1, Records: []eventlog.Record{
@@ -169,7 +169,7 @@ func BenchmarkCompact(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
 				f := fill(b, b.TempDir(), rows, 1024)
-				f.mark(b)
+				f.compaction(b)
 				if _, err := f.log.Load(context.Background(), func(*eventlog.Record) error { return nil }); err != nil {
 					b.Fatal(err)
 				}
@@ -205,7 +205,7 @@ func appendBesideCompact(b *testing.B, keep int64) {
 	const rows = 200_000
 	f := fill(b, b.TempDir(), rows, 1024)
 	defer f.log.Close()
-	f.mark(b)
+	f.compaction(b)
 	var seqs []int64
 	for seq := int64(1); seq <= rows; seq++ {
 		if seq%keep != 0 {

@@ -71,7 +71,7 @@ func startChild(t *testing.T, task, dir string) (*exec.Cmd, *bufio.Scanner) {
 }
 
 // madeBatch returns the batch for a position, which depends only on that position. Every
-// tenth is a compaction mark, and every fortieth is too large for SQLite's cache.
+// tenth is a compaction record, and every fortieth is too large for SQLite's cache.
 func madeBatch(position eventlog.Position, seq int64) eventlog.Batch {
 	b := eventlog.Batch{Base: position - 1}
 	binary.BigEndian.PutUint64(b.ID[:], uint64(position))
@@ -93,7 +93,7 @@ func madeBatch(position eventlog.Position, seq int64) eventlog.Batch {
 }
 
 // childAppend appends to the log and prints the acknowledged positions, until it is
-// killed. After each mark it compacts the records with an odd seq.
+// killed. After each compaction it compacts the records with an odd seq.
 func childAppend(dir string) error {
 	ctx := context.Background()
 	log, err := sqlite.Open(ctx, sqlite.Options{Dir: dir})
@@ -190,11 +190,11 @@ func checkMade(t *testing.T, log *sqlite.Log, head eventlog.Head, records []*eve
 	for _, r := range records {
 		left[r.Seq] = true
 	}
-	seq, mark := int64(1), eventlog.Position(0)
+	seq, compaction := int64(1), eventlog.Position(0)
 	for position := eventlog.Position(1); position <= head.Position; position++ {
 		for _, r := range madeBatch(position, seq).Records {
 			if r.Kind == eventlog.KindCompact {
-				mark = position
+				compaction = position
 			}
 			if r.Seq%2 == 0 && !left[r.Seq] {
 				t.Fatalf("record %d is gone", r.Seq)
@@ -205,7 +205,7 @@ func checkMade(t *testing.T, log *sqlite.Log, head eventlog.Head, records []*eve
 	if seq != head.Seq+1 {
 		t.Fatalf("the newest seq is %d, want %d", head.Seq, seq-1)
 	}
-	for position := mark; position < head.Position; {
+	for position := compaction; position < head.Position; {
 		got, err := log.Tail(context.Background(), position, 1)
 		if err != nil || len(got) != 1 {
 			t.Fatalf("Tail(%d): %d batches, %v", position, len(got), err)

@@ -152,9 +152,9 @@ func (l *Log) scheduleDeletes(ctx context.Context, seqs []int64) error {
 		return err
 	}
 	defer l.release()
-	n, _ := slices.BinarySearch(seqs, l.head.mark)
+	n, _ := slices.BinarySearch(seqs, l.head.compaction)
 	if n < len(seqs) && seqs[n] <= l.head.seq {
-		return fmt.Errorf("compact: record %d is not below the newest compaction mark, record %d", seqs[n], l.head.mark)
+		return fmt.Errorf("compact: record %d is not below the newest compaction, record %d", seqs[n], l.head.compaction)
 	}
 	l.compaction.pending = seqs[:n] // the others do not exist
 	l.compaction.left.Store(int64(n))

@@ -120,7 +120,7 @@ func testCopy(t *testing.T, random *mathrand.Rand) {
 			return nil
 		},
 		func() error {
-			l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+			l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 			var seqs []int64
 			for range 100 {
 				seqs = append(seqs, 1+random.Int64N(l.head.seq-1))

@@ -27,7 +27,7 @@ func succeeds(t *testing.T, err error) {
 	}
 }
 
-// nextBatch returns the batch after the head with a put of each value, and a compaction mark.
+// nextBatch returns the batch after the head with a put of each value, and a compaction record.
 func nextBatch(l *Log, values ...[]byte) *eventlog.Batch {
 	b := &eventlog.Batch{ID: eventlog.NewBatchID(), Base: eventlog.Position(l.head.position.Load())}
 	add := func(r eventlog.Record) {

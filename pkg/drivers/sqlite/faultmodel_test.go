@@ -39,7 +39,7 @@ func (m *model) head() eventlog.Head {
 	return head
 }
 
-// next makes the next batch: n puts with values of size bytes, or a compaction mark if n
+// next makes the next batch: n puts with values of size bytes, or a compaction record if n
 // is 0.
 func (m *model) next(n, size int) *eventlog.Batch {
 	head := m.head()
@@ -72,16 +72,16 @@ func (m *model) take(batches ...*eventlog.Batch) {
 	}
 }
 
-// toCompact returns the records before the newest mark, except those that keep selects.
+// toCompact returns the records before the newest compaction, except those that keep selects.
 func (m *model) toCompact(keep func(seq int64) bool) []int64 {
-	mark := int64(0)
+	compaction := int64(0)
 	var seqs []int64
 	for _, r := range m.all() {
 		if r.Kind == eventlog.KindCompact {
-			mark = r.Seq
+			compaction = r.Seq
 		}
 	}
-	for seq := int64(1); seq < mark; seq++ {
+	for seq := int64(1); seq < compaction; seq++ {
 		if !keep(seq) && !slices.Contains(m.doomed, seq) {
 			seqs = append(seqs, seq)
 		}

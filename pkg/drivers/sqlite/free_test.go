@@ -27,7 +27,7 @@ func TestVerifyFree(t *testing.T) {
 			seqs = append(seqs, seq)
 		}
 	}
-	l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+	l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 	if err := compactAtOnce(l, seqs); err != nil {
 		t.Fatal(err)
 	}

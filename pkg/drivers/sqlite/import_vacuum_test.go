@@ -63,7 +63,7 @@ func TestImportThenVacuum(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := rowsOf(t, l)[n/2-1:]
-	l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+	l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 	if err := l.Compact(t.Context(), freed); err != nil {
 		t.Fatal(err)
 	}

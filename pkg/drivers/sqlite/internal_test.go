@@ -306,10 +306,10 @@ func TestVacuum(t *testing.T) {
 	defer l.Close()
 	appendPuts(t, l, 400, 100_000)
 	full := l.Size().Total
-	l.writerDo(t, func() { l.head.mark = 400 }) // as if record 400 were a mark
+	l.writerDo(t, func() { l.head.compaction = 400 }) // as if record 400 were a compaction
 	for _, seqs := range [][]int64{{400}, {1, 400, 999}} {
 		if err := l.Compact(context.Background(), seqs); err == nil || errors.Is(err, eventlog.ErrFailed) {
-			t.Fatalf("Compact of the newest mark: %v", err)
+			t.Fatalf("Compact of the newest compaction: %v", err)
 		}
 	}
 	var seqs []int64
@@ -397,7 +397,7 @@ func TestTakenAlong(t *testing.T) {
 	l := mustOpen(t, t.TempDir())
 	defer l.Close()
 	appendPuts(t, l, 200, 10)
-	l.writerDo(t, func() { l.head.mark = 200 }) // as if record 200 were a mark
+	l.writerDo(t, func() { l.head.compaction = 200 }) // as if record 200 were a compaction
 	var seqs []int64
 	for seq := int64(1); seq < 200; seq++ {
 		seqs = append(seqs, seq)
@@ -408,7 +408,7 @@ func TestTakenAlong(t *testing.T) {
 		if _, err := l.Load(context.Background(), func(*eventlog.Record) error { n++; return nil }); err != nil || n != want {
 			t.Fatalf("%d records, %v, want %d", n, err, want)
 		}
-		l.writerDo(t, func() { l.head.mark = 200 })
+		l.writerDo(t, func() { l.head.compaction = 200 })
 	}
 	if err := l.scheduleDeletes(context.Background(), append(seqs, 777)); err != nil {
 		t.Fatal(err)
@@ -473,7 +473,7 @@ func TestPagesTakenAlong(t *testing.T) {
 	const puts = 64
 	appendPuts(t, l, puts, 63_000) // each value has 16 pages of its own
 	l.writerDo(t, func() {
-		l.head.mark = puts // as if the newest put were a mark
+		l.head.compaction = puts // as if the newest put were a compaction
 		for seq := int64(1); seq < puts; seq++ {
 			l.compaction.pending = append(l.compaction.pending, seq)
 		}
@@ -698,7 +698,7 @@ func TestCloseUnderLoad(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir)
 	appendPuts(t, l, 200, 1000)
-	l.writerDo(t, func() { l.head.mark = 200 })
+	l.writerDo(t, func() { l.head.compaction = 200 })
 	acknowledged := l.head.position.Load()
 	ctx := context.Background()
 	var calls sync.WaitGroup
@@ -775,7 +775,7 @@ func TestSynchronous(t *testing.T) {
 		check("after Open", want)
 		appendPuts(t, l, 3, 10)
 		check("after Append", want)
-		l.writerDo(t, func() { l.head.mark = 3 })
+		l.writerDo(t, func() { l.head.compaction = 3 })
 		if err := l.Compact(context.Background(), []int64{1}); err != nil {
 			t.Fatal(err)
 		}

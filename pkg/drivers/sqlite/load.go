@@ -49,7 +49,7 @@ func (l *Log) load(ctx context.Context, fn func(*eventlog.Record) error) (eventl
 	if err != nil {
 		return eventlog.Head{}, l.diagnose(err)
 	}
-	l.head.mark, l.head.revision = ld.Mark, ld.Newest.Revision
+	l.head.compaction, l.head.revision = ld.Compaction, ld.Newest.Revision
 	return ld.Newest, nil
 }
 

@@ -91,7 +91,7 @@ func TestPages(t *testing.T) {
 	}
 	for position := batches/2 + 1; position < batches; position++ {
 		appendOne(position)
-		l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+		l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 		var gone []int64
 		for range 40 {
 			gone = append(gone, 1+rand.Int64N(batches/2*each))

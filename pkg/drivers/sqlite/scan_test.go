@@ -15,13 +15,13 @@ func scanAll(ctx context.Context, l *Log) (eventlog.Scan, error) {
 	return l.Scan(ctx, func(eventlog.Position) (int64, error) { return 1 << 40, nil })
 }
 
-// toCompact returns a log with n records and a mark, and the seqs that may be deleted.
+// toCompact returns a log with n records and a compaction, and the seqs that may be deleted.
 func toCompact(t *testing.T, n int) (l *Log, seqs []int64) {
 	t.Helper()
 	l = mustOpen(t, t.TempDir())
 	t.Cleanup(func() { _ = l.Close() })
 	appendPuts(t, l, n, 10)
-	l.writerDo(t, func() { l.head.mark = int64(n) }) // as if record n were a mark
+	l.writerDo(t, func() { l.head.compaction = int64(n) }) // as if record n were a compaction
 	for seq := int64(1); seq < int64(n); seq++ {
 		seqs = append(seqs, seq)
 	}

@@ -32,7 +32,7 @@ func TestTree(t *testing.T) {
 	}
 	appendRandom(t, l, 3000, 10) // enough leaves for two levels of inner pages
 	appendRandom(t, l, 1500, 3000)
-	l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+	l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 	if err := l.Compact(t.Context(), []int64{1, 2, 3, 30, 31, 32, 33, 2000, 4000}); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestVerifyDamage(t *testing.T) {
 	appendRandom(t, l, 200, 100)
 	appendRandom(t, l, 200, 900)
 	appendRandom(t, l, 5, 9000)
-	l.writerDo(t, func() { l.head.mark = l.head.seq }) // as if the newest record were a mark
+	l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 	if err := l.Compact(t.Context(), []int64{5, 6, 7, 300}); err != nil {
 		t.Fatal(err)
 	}

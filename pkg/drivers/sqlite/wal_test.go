@@ -151,7 +151,7 @@ func used(t *testing.T, r *rand.Rand) *Log {
 		appendNoise(t, l, r, 3, size)
 	}
 	l.writerDo(t, func() {
-		l.head.mark = 20 // as if record 20 were a mark
+		l.head.compaction = 20 // as if record 20 were a compaction
 		if err := l.checkpointAll("PRAGMA wal_checkpoint(RESTART)"); err != nil {
 			t.Fatal(err)
 		}

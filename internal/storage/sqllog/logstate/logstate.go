@@ -100,7 +100,7 @@ func (p *Past) Other(previous []byte, epoch int64) error {
 	return nil
 }
 
-// Restart returns a batch with a compaction mark that raises the revision above
+// Restart returns a batch with a compaction record that raises the revision above
 // everything that p knows, so that clients list again. It returns nil if this is not
 // needed: the log still has the history that p has seen, or another instance has already
 // raised the revision. head and epoch are the current ones, and proven means that the

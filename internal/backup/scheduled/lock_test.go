@@ -12,15 +12,15 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 )
 
-// takingTurns returns the nodes of a cluster, of which the first leads. It fails the test if two write at once.
-func takingTurns(t *testing.T, size int, takes time.Duration) (nodes []*fixture) {
+// locking returns the nodes of a cluster, of which the first leads. It fails the test if two write at once.
+func locking(t *testing.T, size int, takes time.Duration) (nodes []*fixture) {
 	takers := make([]snapshotlock.Taker, size)
 	var writing atomic.Int32
 	for i := range size {
 		f := newFixture(t, "@daily", "7")
 		f.takes = takes
 		f.mine.Store(i == 0)
-		f.opt.Standby = func() bool { return true }
+		f.opt.OwnCopy = func() bool { return true }
 		var peers []snapshotlock.Peer
 		for j := range size {
 			if j != i {
@@ -28,7 +28,7 @@ func takingTurns(t *testing.T, size int, takes time.Duration) (nodes []*fixture)
 				peers = append(peers, snapshotlock.Peer{ID: uint64(j + 1), Ask: ask})
 			}
 		}
-		f.opt.Turn = func(ctx context.Context, limit time.Duration) (func(), error) {
+		f.opt.Lock = func(ctx context.Context, limit time.Duration) (func(), error) {
 			return takers[i].Take(ctx, limit, func() []snapshotlock.Peer { return peers })
 		}
 		write := f.opt.Write
@@ -57,14 +57,14 @@ func untilSecondRound(f *fixture) time.Duration {
 	return time.Until(f.opt.Schedule.Next(time.Now())) + time.Hour
 }
 
-// TestNodesTakeTurns: each node makes its snapshot after the start and at midnight, also if one takes longer
+// TestOneSnapshotAtATime: each node makes its snapshot after the start and at midnight, also if one takes longer
 // than the leader's head start.
-func TestNodesTakeTurns(t *testing.T) {
+func TestOneSnapshotAtATime(t *testing.T) {
 	for _, size := range []int{2, 3, 5} {
 		for _, takes := range []time.Duration{time.Second, 5 * time.Minute} {
 			t.Run(fmt.Sprint(size, " nodes for ", takes), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					nodes := takingTurns(t, size, takes)
+					nodes := locking(t, size, takes)
 					time.Sleep(untilSecondRound(nodes[0]) + 20*time.Hour)
 					runAll(t, nodes, untilSecondRound(nodes[0]))
 					for i, f := range nodes {
@@ -78,15 +78,15 @@ func TestNodesTakeTurns(t *testing.T) {
 	}
 }
 
-// TestTurnLooksAgain: while a node waits, another may put the snapshot into a directory that they share,
+// TestLockLooksAgain: while a node waits, another may put the snapshot into a directory that they share,
 // or the node may lose its cluster.
-func TestTurnLooksAgain(t *testing.T) {
+func TestLockLooksAgain(t *testing.T) {
 	for name, change := range map[string]func(leader, follower *fixture){
 		"shared":  func(leader, follower *fixture) { follower.opt.Place = leader.opt.Place },
 		"cut off": func(_, follower *fixture) { time.AfterFunc(3*time.Minute, func() { follower.nobody.Store(true) }) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			nodes := takingTurns(t, 2, 5*time.Minute)
+			nodes := locking(t, 2, 5*time.Minute)
 			change(nodes[0], nodes[1])
 			runAll(t, nodes, 20*time.Minute)
 			if nodes[0].written != 1 || nodes[1].written != 0 {

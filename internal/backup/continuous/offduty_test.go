@@ -15,8 +15,8 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
-// stopStandby stops a server that has the same log and never leads.
-func (s *server) stopStandby(bucket objstore.Bucket) (complete bool) {
+// stopOffDuty stops a server that has the same log and never leads.
+func (s *server) stopOffDuty(bucket objstore.Bucket) (complete bool) {
 	opt := s.Options
 	opt.Bucket, opt.Metrics, opt.Shared = bucket, NewMetrics(nil), true
 	opt.Leads = func() (bool, error) { return false, nil }
@@ -25,24 +25,24 @@ func (s *server) stopStandby(bucket objstore.Bucket) (complete bool) {
 	return NewShipper(opt).Run(s.Context(), finish)
 }
 
-func TestStandbyShipsWhatNobodyElseDoes(t *testing.T) {
+func TestOffDutyServerShipsWhatNobodyElseDoes(t *testing.T) {
 	t.Parallel()
 	bucket := newMemBucket()
 	s := newServer(t, bucket, "a")
 	s.put("a", "1")
-	if s.stopStandby(bucket) {
+	if s.stopOffDuty(bucket) {
 		t.Error("complete without a backup")
 	}
 	s.sync()
 	s.put("/registry/leases/a", "1")
-	if !s.stopStandby(bucket) || len(bucket.names("writer-")) != 1 {
+	if !s.stopOffDuty(bucket) || len(bucket.names("writer-")) != 1 {
 		t.Errorf("without urgent changes: incomplete, or a needless claim among %q", bucket.names("writer-"))
 	}
 	s.put("b", "1")
-	if s.stopStandby(&faulty{Bucket: bucket, crash: true}) {
+	if s.stopOffDuty(&faulty{Bucket: bucket, crash: true}) {
 		t.Error("complete although the storage fails")
 	}
-	if !s.stopStandby(bucket) {
+	if !s.stopOffDuty(bucket) {
 		t.Error("incomplete although the storage works")
 	}
 	s.expect(Query{}, s.live())
@@ -55,22 +55,22 @@ func TestStandbyShipsWhatNobodyElseDoes(t *testing.T) {
 	s.expectReasons(reasonFirst)
 }
 
-func TestStandbyReportsIdleLeader(t *testing.T) {
+func TestOffDutyServerReportsIdleLeader(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, newMemBucket(), "a")
-	// watch runs a standby for many checks.
+	// watch runs a server that does not lead for many checks.
 	watch := func() (complains bool) {
 		logger, hook := test.NewNullLogger()
 		var checks atomic.Int64
 		opt := s.Options
 		opt.Metrics, opt.Shared, opt.Log, opt.Interval = NewMetrics(nil), true, logrus.NewEntry(logger), time.Hour
 		opt.Leads = func() (bool, error) { checks.Add(1); return false, nil }
-		standby := NewShipper(opt)
-		standby.standbyPause = time.Millisecond
+		other := NewShipper(opt)
+		other.offDutyPause = time.Millisecond
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan bool)
-		go func() { done <- standby.Run(ctx, nil) }()
-		testaid.Eventually(t, "the standby checks", func() bool { return checks.Load() > 50 })
+		go func() { done <- other.Run(ctx, nil) }()
+		testaid.Eventually(t, "the other server checks", func() bool { return checks.Load() > 50 })
 		cancel()
 		<-done
 		return hook.LastEntry() != nil && strings.Contains(hook.LastEntry().Message, "the same --continuous-backup")

@@ -14,7 +14,7 @@ import (
 func (s *Shipper) watchLeader(ctx context.Context) {
 	for shipped := eventlog.Position(0); ; {
 		due := s.Store.Position()
-		if !jobs.Sleep(ctx, s.standbyPause) {
+		if !jobs.Sleep(ctx, s.offDutyPause) {
 			return
 		}
 		leads, err := s.Leads()
@@ -37,10 +37,10 @@ func (b *Backup) shipped(ctx context.Context) (eventlog.Position, error) {
 	return newest.tip.End.Position, err
 }
 
-// finishStandby reports whether the backup has the urgent changes of a stopping server that does
+// finishOffDuty reports whether the backup has the urgent changes of a stopping server that does
 // not lead. The leader may have stopped first, and a successor takes seconds. So if nobody ships
 // them in time, this server does: its claim makes that as safe as a change of leader.
-func (s *Shipper) finishStandby(ctx context.Context) bool {
+func (s *Shipper) finishOffDuty(ctx context.Context) bool {
 	head := s.Store.Position()
 	if !s.Shared || head == 0 {
 		return true
@@ -53,7 +53,7 @@ func (s *Shipper) finishStandby(ctx context.Context) bool {
 		if urgent, _ := s.Tap.pending(shipped); err == nil && (shipped >= head || !urgent) {
 			return true
 		}
-		if try == standbyTries {
+		if try == offDutyTries {
 			break
 		}
 		jobs.Sleep(ctx, tick)
@@ -67,8 +67,8 @@ func (s *Shipper) finishStandby(ctx context.Context) bool {
 	return err == nil
 }
 
-// standbyTries gives a running leader two intervals.
-const standbyTries = 4
+// offDutyTries gives a running leader two intervals.
+const offDutyTries = 4
 
 // shipRest continues the newest timeline. It begins none, since there is no time for a full copy.
 func (s *Shipper) shipRest(ctx context.Context, b *Backup) error {
