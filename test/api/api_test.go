@@ -55,8 +55,14 @@ func TestReleasedAPI(t *testing.T) {
 			t.Errorf("%s has a type that is not promised: %s", name, definition)
 		}
 	}
-	for _, change := range incompatible(old, documented.surface(load(t, "../..", "./pkg/embed"))) {
+	now := load(t, "../..", "./pkg/embed")
+	for _, change := range incompatible(old, documented.surface(now)) {
 		t.Error(change)
+	}
+	for _, name := range documented.names {
+		if o, isType := now.Scope().Lookup(name).(*types.TypeName); isType && o.IsAlias() {
+			t.Errorf("%s is an alias, so go doc does not show its fields", name)
+		}
 	}
 }
 

@@ -40,20 +40,54 @@ func TestEmbedProgram(t *testing.T) {
 	}
 }
 
-// compile builds a package of one file as if it were part of keelson's module, and
-// returns the path of the result.
+// TestEmbedNames compiles a program that uses each kind of promised name. It cannot import keelson's internal packages.
+func TestEmbedNames(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	compile(t, `package mine
+
+import (
+	"context"
+	"errors"
+
+	"github.com/keelson-io/keelson/pkg/embed"
+)
+
+func serve(ctx context.Context) ([]string, bool, error) {
+	config := embed.DefaultConfig()
+	config.TLS = embed.TLS{CertFile: "server.crt", KeyFile: "server.key"}
+	config.Cluster = embed.ClusterConfig{InitialClusterState: embed.ClusterStateExisting, PeerTLS: config.TLS}
+	config.Backup = embed.BackupConfig{Schedule: "@daily"}
+	config.Tracing = embed.TracingConfig{Enable: true}
+	config.Kine = &embed.KineConfig{Database: embed.KineDatabase{MaxConnections: 4}}
+	server, err := embed.Start(ctx, config)
+	if errors.Is(err, embed.ErrConfig) {
+		return nil, false, err
+	}
+	select {
+	case <-server.Ready():
+	case <-server.Done():
+	}
+	return server.Endpoints(), server.LeaderElect(), errors.Join(server.Err(), server.Close(), server.Wait())
+}
+`)
+}
+
+// compile builds a package of one file in a module that requires the checkout, and returns the path of the result.
 func compile(t *testing.T, source string) string {
 	t.Helper()
 	root, err := harness.Root()
 	testaid.Must(t, err)
 	dir := t.TempDir()
-	file, overlay, result := filepath.Join(dir, "mine.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "mine")
-	testaid.Must(t, os.WriteFile(file, []byte(source), 0o600))
-	testaid.Must(t, os.WriteFile(overlay, []byte(`{"Replace": {"`+root+`/mine/mine.go": "`+file+`"}}`), 0o600))
-	build := exec.Command("go", "build", "-overlay", overlay, "-o", result, "./mine")
-	build.Dir, build.Env = root, append(os.Environ(), "GOWORK=off")
+	testaid.Must(t, os.WriteFile(filepath.Join(dir, "mine.go"), []byte(source), 0o600))
+	// keelson's own requirements stand in for go mod tidy, which would download the dependencies of all tests.
+	const script = `cp "$0/go.mod" "$0/go.sum" .
+		go mod edit -module=example.com/mine -require=github.com/keelson-io/keelson@v0.0.0 -replace=github.com/keelson-io/keelson="$0"
+		go build -o mine .`
+	build := exec.Command("sh", "-ec", script, root)
+	build.Dir, build.Env = dir, append(os.Environ(), "GOWORK=off")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("the example does not compile: %v\n%s", err, out)
 	}
-	return result
+	return filepath.Join(dir, "mine")
 }
