@@ -101,7 +101,9 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 func (n *Node) loadCertificates(ctx context.Context) (err error) {
 	set := n.set
 	if set.makes {
-		if set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(n.dir, layout.Certificates, "peer"), set.listen, n.cfg.SelfSignedCertValidity); err != nil {
+		dir := filepath.Join(n.dir, layout.Certificates, "peer")
+		set.tls.CertFile, set.tls.KeyFile, err = listen.SelfSigned(dir, n.cfg.Host.Name(), set.listen, n.cfg.SelfSignedCertValidity)
+		if err != nil {
 			return durable.Explain(err, n.dir)
 		}
 	}

@@ -142,6 +142,7 @@ func (s *Server) makeCertificate() (err error) {
 			urls = append(urls, u)
 		}
 	}
-	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(filepath.Join(s.set.DataDir, layout.Certificates, "client"), urls, s.set.SelfSignedCertValidity)
+	dir := filepath.Join(s.set.DataDir, layout.Certificates, "client")
+	s.set.tls.CertFile, s.set.tls.KeyFile, err = listen.SelfSigned(dir, s.set.Host.Name(), urls, s.set.SelfSignedCertValidity)
 	return durable.Explain(err, s.set.DataDir)
 }

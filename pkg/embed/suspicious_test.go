@@ -17,7 +17,7 @@ import (
 
 func TestPeerAutoTLSWithCA(t *testing.T) {
 	t.Parallel()
-	ca, _, err := listen.SelfSigned(filepath.Join(testaid.ShortDir(t), "ca"), nil, 1)
+	ca, _, err := listen.SelfSigned(filepath.Join(testaid.ShortDir(t), "ca"), "machine", nil, 1)
 	testaid.Must(t, err)
 	for _, file := range []string{"", ca} {
 		cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)

@@ -74,7 +74,7 @@ var (
 type contextKey struct{}
 
 // With returns the context of a request that came with t. The ticket travels to the store as the caller's rights do,
-// because the interfaces in between are released.
+// because gRPC's handlers take only a context and the request.
 func With(ctx context.Context, t Ticket) context.Context {
 	return context.WithValue(ctx, contextKey{}, t)
 }

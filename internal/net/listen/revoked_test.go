@@ -106,7 +106,7 @@ func TestAllowedCommonNames(t *testing.T) {
 func TestSelfSigned(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "fixtures", "client")
 	urls := []endpoint.URL{{Scheme: "https", Address: "127.0.0.9:2379"}, {Scheme: "https", Address: "[::]:2379"}, {Scheme: "https", Address: "db.example:1"}, {Scheme: "unixs", Address: "/run/k.sock"}}
-	cert, key, err := SelfSigned(dir, urls, 1)
+	cert, key, err := SelfSigned(dir, "machine", urls, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,13 +122,13 @@ func TestSelfSigned(t *testing.T) {
 		}
 	}
 	first := certs.newest().Certificates[0].Leaf
-	if _, _, err := SelfSigned(dir, urls, 1); err != nil || !certs.newest().Certificates[0].Leaf.Equal(first) {
+	if _, _, err := SelfSigned(dir, "machine", urls, 1); err != nil || !certs.newest().Certificates[0].Leaf.Equal(first) {
 		t.Errorf("the certificate was made again: %v", err)
 	}
-	if _, _, err := SelfSigned(filepath.Join(dir, "old"), urls, 0); err != nil {
+	if _, _, err := SelfSigned(filepath.Join(dir, "old"), "machine", urls, 0); err != nil {
 		t.Fatal(err)
 	}
-	if cert, key, err = SelfSigned(filepath.Join(dir, "old"), urls, 1); err != nil {
+	if cert, key, err = SelfSigned(filepath.Join(dir, "old"), "machine", urls, 1); err != nil {
 		t.Fatal(err)
 	}
 	if left := time.Until(loadCerts(t, TLSFiles{CertFile: cert, KeyFile: key}).newest().Certificates[0].Leaf.NotAfter); left < 24*time.Hour {

@@ -21,9 +21,9 @@ import (
 )
 
 // SelfSigned returns the files of a self-signed certificate in dir. It makes them, for
-// urls and this machine, if there are none or the certificate has expired. They have
+// urls and the machine hostname, if there are none or the certificate has expired. They have
 // the names that etcd gives them, since clients look for them.
-func SelfSigned(dir string, urls []endpoint.URL, years uint) (cert, key string, err error) {
+func SelfSigned(dir, hostname string, urls []endpoint.URL, years uint) (cert, key string, err error) {
 	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
 	if pair, err := tls.LoadX509KeyPair(cert, key); err == nil && time.Now().Before(pair.Leaf.NotAfter) {
 		return cert, key, nil
@@ -47,7 +47,7 @@ func SelfSigned(dir string, urls []endpoint.URL, years uint) (cert, key string, 
 		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	template.DNSNames, template.IPAddresses = subjectAltNames(urls)
+	template.DNSNames, template.IPAddresses = subjectAltNames(hostname, urls)
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
 		return "", "", err
@@ -67,10 +67,10 @@ func SelfSigned(dir string, urls []endpoint.URL, years uint) (cert, key string, 
 
 // subjectAltNames returns the names and addresses by which local and remote clients reach
 // urls.
-func subjectAltNames(urls []endpoint.URL) (hosts []string, addresses []net.IP) {
+func subjectAltNames(hostname string, urls []endpoint.URL) (hosts []string, addresses []net.IP) {
 	hosts, addresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
-	if own, err := os.Hostname(); err == nil {
-		hosts = append(hosts, own)
+	if hostname != "" {
+		hosts = append(hosts, hostname)
 	}
 	for _, u := range urls {
 		host := u.Host()

@@ -10,7 +10,7 @@ import (
 func TestSelfSignedWithUnsetClock(t *testing.T) {
 	today := time.Now()
 	synctest.Test(t, func(t *testing.T) { // in the year 2000
-		cert, key, err := SelfSigned(t.TempDir(), nil, 1)
+		cert, key, err := SelfSigned(t.TempDir(), "machine", nil, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

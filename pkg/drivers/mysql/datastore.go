@@ -24,7 +24,7 @@ func (d Driver) Place(url, _ string) (driver.Location, error) {
 	if !Is(url) {
 		return nil, errors.New("write " + d.Usage())
 	}
-	return Place(url), CheckURL(url)
+	return Place(url), checkURL(url)
 }
 
 // HasSecret implements driver.Driver.

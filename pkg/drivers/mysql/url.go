@@ -19,8 +19,8 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
-// DefaultDatabase is used if the URL names no database.
-const DefaultDatabase = "keelson"
+// defaultDatabase is used if the URL names no database.
+const defaultDatabase = "keelson"
 
 const (
 	defaultPort  = "3306"
@@ -65,8 +65,8 @@ func Is(text string) bool {
 	return ok && slices.Contains(Driver{}.Schemes(), strings.ToLower(scheme))
 }
 
-// CheckURL returns an ErrURL for mistakes in a URL that can be found without connecting.
-func CheckURL(raw string) error {
+// checkURL returns an ErrURL for mistakes in a URL that can be found without connecting.
+func checkURL(raw string) error {
 	_, err := parseURL(raw)
 	return err
 }
@@ -111,7 +111,7 @@ func readURL(raw string) (*settings, error) {
 
 // readParts reads the text after the scheme. goParts is nil unless it has the form of Go's driver.
 func readParts(text string, goParts []string) (*settings, error) {
-	s := &settings{database: DefaultDatabase, conns: defaultConns}
+	s := &settings{database: defaultDatabase, conns: defaultConns}
 	place, params, _ := strings.Cut(text, "?")
 	var err error
 	if goParts != nil {
@@ -162,7 +162,7 @@ func (s *settings) readPlace(text string) (err error) {
 
 func (s *settings) readDatabase(text string) (err error) {
 	s.named = text != ""
-	if s.database, err = url.PathUnescape(cmp.Or(text, DefaultDatabase)); err != nil {
+	if s.database, err = url.PathUnescape(cmp.Or(text, defaultDatabase)); err != nil {
 		return errors.New("the database's name has a % without two hexadecimal digits")
 	}
 	return nil

@@ -33,8 +33,8 @@ var (
 	// ErrExists: the schema has data, which the import must not replace.
 	ErrExists = errors.New("postgres: the schema already has data")
 
-	// ErrInUse: keelson servers run on the schema.
-	ErrInUse = errors.New("postgres: in use")
+	// errInUse: keelson servers run on the schema.
+	errInUse = errors.New("postgres: in use")
 )
 
 // ErrNoSchema: the schema does not exist, or keelson did not make it.

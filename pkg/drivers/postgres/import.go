@@ -72,7 +72,7 @@ type importer = sqllog.Importer
 
 // NewImporter begins an import, which Finish or Abort ends. It makes the schema if there
 // is none. Appends of others wait until the import ends. The errors are ErrExists,
-// ErrInUse, and those of Open.
+// errInUse, and those of Open.
 func NewImporter(ctx context.Context, opt ImportOptions) (*Importer, error) {
 	l, err := connect(ctx, Options{URL: opt.URL, Logger: opt.Logger}, nil)
 	if err != nil {

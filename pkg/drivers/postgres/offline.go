@@ -52,7 +52,7 @@ func (p Place) subject(ctx context.Context, logger *logrus.Entry) (sqllog.Subjec
 		return sqllog.Subject{}, err
 	}
 	return sqllog.Subject{
-		Inspector: in.inspector, Driver: "postgres", Prefix: DefaultSchema + ".", Settings: in.log.set.monitor.Latest(),
+		Inspector: in.inspector, Driver: "postgres", Prefix: defaultSchema + ".", Settings: in.log.set.monitor.Latest(),
 		Tables: []string{"lessor", "renewal", "reader", "deadline", "name"}[:2+min(in.version, 3)], // versions 2 and 3 add one each
 	}, nil
 }
@@ -87,7 +87,7 @@ func importError(err error) error {
 	switch {
 	case errors.Is(err, ErrExists):
 		return datalog.ErrExists
-	case errors.Is(err, ErrInUse):
+	case errors.Is(err, errInUse):
 		return fmt.Errorf("%w: %w", datalog.ErrInUse, err)
 	}
 	return err

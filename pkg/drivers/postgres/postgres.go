@@ -144,7 +144,7 @@ func newLog(set *settings, opt Options) *Log {
 		Database: set.String(), Timeout: opt.Timeout, Conns: conns - maxFlushes(conns) + 1, DeleteRows: 1000,
 		ScanStarts:     1, // each takes two pooled connections, so several could deadlock
 		ErrUnavailable: ErrUnavailable, ErrLost: ErrLost, ErrNotDurable: ErrNotDurable, ErrNotLessor: ErrNotLessor,
-		ErrExists: ErrExists, ErrInUse: ErrInUse,
+		ErrExists: ErrExists, ErrInUse: errInUse,
 	})
 	l.Life, l.Status, l.operations = l.core.Life, l.core.Status, l.core
 	return l

@@ -136,7 +136,7 @@ func (l *Log) qualify(sql string) string {
 
 // inSchema returns sql with the log's schema instead of the default one.
 func inSchema(sql, schema string) string {
-	return strings.ReplaceAll(sql, DefaultSchema+".", pgx.Identifier{schema}.Sanitize()+".")
+	return strings.ReplaceAll(sql, defaultSchema+".", pgx.Identifier{schema}.Sanitize()+".")
 }
 
 // migrate brings the schema to the newest version. Instances that start at the same time

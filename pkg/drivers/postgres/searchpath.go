@@ -16,12 +16,12 @@ import (
 // kine's users separate clusters with search_path. keelson names the schema in every statement,
 // so such URLs would all lead to the default schema.
 
-const searchPathIgnored = "search_path does not select keelson's schema, so all clusters whose URLs differ only in search_path share the data in schema " + DefaultSchema
+const searchPathIgnored = "search_path does not select keelson's schema, so all clusters whose URLs differ only in search_path share the data in schema " + defaultSchema
 
 var (
 	errSearchPath = fmt.Errorf("%w: %s. If "+hints.KineMode+" uses this URL, and kine's table is in a schema S other than public, add schema=keelson_S. "+
 		"Otherwise add schema=NAME to the URL, with a different name for each cluster", ErrURL, searchPathIgnored)
-	errSearchPathImport = fmt.Errorf("nothing was changed: %w, or schema=%s if you mean that schema", errSearchPath, DefaultSchema)
+	errSearchPathImport = fmt.Errorf("nothing was changed: %w, or schema=%s if you mean that schema", errSearchPath, defaultSchema)
 
 	searchPathOption = regexp.MustCompile(`(?i)search[_-]path=(\S*)`)
 )
@@ -33,7 +33,7 @@ func setsSearchPath(params map[string]string) bool {
 			continue
 		}
 		for _, match := range searchPathOption.FindAllStringSubmatch(name+"="+value, -1) {
-			if first, _, _ := strings.Cut(match[1], ","); first != DefaultSchema {
+			if first, _, _ := strings.Cut(match[1], ","); first != defaultSchema {
 				return true
 			}
 		}
@@ -61,7 +61,7 @@ func (l *Log) checkSearchPath(ctx context.Context) error {
 	return nil
 }
 
-const searchPathWarning = "this data may belong to another cluster: " + searchPathIgnored + ". Add schema=" + DefaultSchema +
+const searchPathWarning = "this data may belong to another cluster: " + searchPathIgnored + ". Add schema=" + defaultSchema +
 	" to the URL of the cluster that owns the data, and a different schema=NAME to each of the others, which then start empty"
 
 func (l *Log) warnOfSearchPath() {
@@ -113,7 +113,7 @@ func (l *Log) checkKine(ctx context.Context, c *pgx.Conn, newData bool) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%w %[2]s: add schema=%[2]s to the URL, or schema=%[3]s if you mean that schema", errKineSchema, own, DefaultSchema)
+	return fmt.Errorf("%w %[2]s: add schema=%[2]s to the URL, or schema=%[3]s if you mean that schema", errKineSchema, own, defaultSchema)
 }
 
 // checkNewSchema runs before the tables are created, in a database that kine may use.

@@ -17,8 +17,8 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 )
 
-// DefaultSchema is used if the URL names no schema.
-const DefaultSchema = "keelson"
+// defaultSchema is used if the URL names no schema.
+const defaultSchema = "keelson"
 
 const (
 	defaultConns = maxDepth + otherConns
@@ -76,7 +76,7 @@ func parseURL(raw string) (*settings, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
-	s := &settings{url: u, schema: DefaultSchema}
+	s := &settings{url: u, schema: defaultSchema}
 	schema, named := u.Params["schema"]
 	if named {
 		s.schema = schema
