@@ -23,10 +23,7 @@ type nodeLog struct {
 	patience *time.Timer // mu; runs since GiveUp
 }
 
-var (
-	_ driver.Log    = (*nodeLog)(nil)
-	_ driver.Eraser = (*nodeLog)(nil)
-)
+var _ driver.Log = (*nodeLog)(nil)
 
 // Reopens implements driver.Log.
 func (*nodeLog) Reopens(cause error) bool {

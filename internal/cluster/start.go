@@ -207,7 +207,10 @@ func (n *Node) Open(ctx context.Context, _ driver.Log) (driver.Opened, error) {
 		n.log.WithError(err).Warn("an etcd started on this data directory by mistake may not notice that the data is keelson's")
 	}
 	n.peers.Use(log)
-	return driver.Opened{Log: &nodeLog{Log: log, node: n}, Appends: driver.Appends{Pipeline: log.Pipeline()}, ClusterID: cmp.Or(id, n.id.Cluster)}, nil
+	return driver.Opened{
+		Log: &nodeLog{Log: log, node: n}, Appends: driver.Appends{Pipeline: log.Pipeline()},
+		EraseApplied: log.EraseApplied, ClusterID: cmp.Or(id, n.id.Cluster),
+	}, nil
 }
 
 // openWhenSpace opens the log, and waits while the disk is full.

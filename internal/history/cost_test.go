@@ -26,15 +26,9 @@ type counted struct {
 	names map[string]bool
 }
 
-func (c *counted) OpenSlices() (func(context.Context, string, int64, int64) ([]byte, error), func()) {
-	return func(ctx context.Context, name string, offset, length int64) ([]byte, error) {
-		data, err := c.Get(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		c.names[name] = true
-		return data[offset : offset+length], nil
-	}, func() {}
+func (c *counted) Slice(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	c.names[name] = true
+	return c.Blobs.Slice(ctx, name, offset, length)
 }
 
 // delivered counts the values that reach a command.

@@ -34,8 +34,7 @@ func (s *Store) QueryHistory(ctx context.Context, fn func(*pack.History) error) 
 	if kept == nil {
 		return fn(h)
 	}
-	packs, done := kept.OpenPacks(ctx)
-	defer done()
+	packs := kept.OpenPacks(ctx)
 	h.Packs, h.Oldest, h.Gaps = packs, max(kept.Oldest(), 0), kept.Gaps()
 	err = fn(h)
 	s.opt.Archive.Damaged(ctx, err)

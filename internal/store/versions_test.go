@@ -66,6 +66,12 @@ func (b *blobs) Delete(_ context.Context, names ...string) error {
 	return nil
 }
 
+func (*blobs) Slice(context.Context, string, int64, int64) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (*blobs) Database() archive.Database { return nil }
+
 func (*blobs) Scarce() bool { return false }
 
 func (*blobs) Lock(context.Context) (unlock func()) { return func() {} }

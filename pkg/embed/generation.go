@@ -49,7 +49,7 @@ type generation struct {
 
 func (b *backend) newGeneration(o driver.Opened) *generation {
 	b.clusterID.Store(cmp.Or(o.ClusterID, clusterid.Legacy))
-	return &generation{backend: b, data: o.Log, appends: o.Appends, failed: make(chan error, 1), purger: b.purges.NewPurger(o.Log)}
+	return &generation{backend: b, data: o.Log, appends: o.Appends, failed: make(chan error, 1), purger: b.purges.NewPurger(o)}
 }
 
 // sharedOf returns log as a shared log, or nil if only this server appends to it.

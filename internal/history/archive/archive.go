@@ -80,6 +80,12 @@ type Blobs interface {
 	// Get returns what was stored under a name; ErrDropped if it is not there.
 	Get(ctx context.Context, name string) ([]byte, error)
 
+	// Slice returns a part of a blob. After an error, the caller tries Get.
+	Slice(ctx context.Context, name string, offset, length int64) ([]byte, error)
+
+	// Database returns the database that has the blobs, or nil if they are on this machine.
+	Database() Database
+
 	// Scarce reports whether the disk is nearly full.
 	Scarce() bool
 
@@ -88,9 +94,10 @@ type Blobs interface {
 	Lock(ctx context.Context) (unlock func())
 }
 
-// SharedBlobs are kept in a database that several servers write to.
-type SharedBlobs interface {
-	Blobs
+// Database keeps the blobs of several servers. Its round trips are slow.
+type Database interface {
+	// Fetch reads parts of blobs in one round trip. A part that it cannot read is nil.
+	Fetch(ctx context.Context, extents []pack.Extent) [][]byte
 
 	// Revision returns the newest revision that any server may have written.
 	Revision(ctx context.Context) (int64, error)

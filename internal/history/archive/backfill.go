@@ -72,7 +72,6 @@ func (a *Archive) ReadOffered(ctx context.Context, name string, offset, length i
 		return nil, ErrDropped
 	}
 	r := (&View{blobs: a.blobs}).newReader(ctx)
-	defer r.close()
 	return r.slice(s, offset, length)
 }
 

@@ -76,7 +76,6 @@ func Carry(ctx context.Context, blobs Blobs, r Restore) (*Carried, error) {
 // cut copies the segments without the discarded versions, and without those that the restored data has.
 func (h *Carried) cut(ctx context.Context, v *View) error {
 	r, f := v.newReader(ctx), h.fork
-	defer r.close()
 	for _, s := range v.segments {
 		p, err := r.openOne(s)
 		if err != nil {

@@ -92,13 +92,14 @@ func (d *directory) list() (map[string]int64, error) {
 	return sizes, err
 }
 
-// OpenSlices implements slicer.
-func (d *directory) OpenSlices() (func(context.Context, string, int64, int64) ([]byte, error), func()) {
-	return func(_ context.Context, name string, offset, length int64) ([]byte, error) {
-		data := make([]byte, length)
-		return data, d.readAt(name, data, offset)
-	}, func() {}
+// Slice implements Blobs.
+func (d *directory) Slice(_ context.Context, name string, offset, length int64) ([]byte, error) {
+	data := make([]byte, length)
+	return data, d.readAt(name, data, offset)
 }
+
+// Database implements Blobs.
+func (*directory) Database() Database { return nil }
 
 func (d *directory) readAt(name string, data []byte, offset int64) error {
 	file, err := os.Open(filepath.Join(d.path, name))

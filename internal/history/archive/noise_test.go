@@ -39,14 +39,13 @@ func TestEventsAreCountedOnce(t *testing.T) {
 		expect(t, blobs, 3, 0, nil)
 		view, err := NewView(ctx, blobs, 3)
 		testaid.Must(t, err)
-		open, done := view.OpenPacks(ctx)
+		open := view.OpenPacks(ctx)
 		packs, err := open(0)
 		testaid.Must(t, err)
 		var count int64
 		for _, p := range packs {
 			testaid.Must(t, p.Tallies(func(tally pack.Tally) { count += tally.Count }))
 		}
-		done()
 		if count != 2 {
 			t.Errorf("%s: %d writes are counted, want 2", key, count)
 		}

@@ -91,8 +91,8 @@ func (a *Archive) look(ctx context.Context) (contents, error) {
 // dump without the history's table. The loaded revision cannot show this: other servers write too.
 func (a *Archive) dropReplaced(ctx context.Context, c *contents) error {
 	through := c.newest().through
-	database, ok := a.blobs.(SharedBlobs)
-	if !ok || through <= a.opened.Revision {
+	database := a.blobs.Database()
+	if database == nil || through <= a.opened.Revision {
 		return nil
 	}
 	revision, err := database.Revision(ctx)

@@ -101,7 +101,6 @@ func (a *Archive) organizeOnce(ctx context.Context) (more bool, err error) {
 	}
 	v := &View{blobs: a.blobs, segments: a.readable(c.segments), compacted: math.MaxInt64}
 	r := v.newReader(ctx)
-	defer r.close()
 	r.spool.dir, _ = a.blobs.(*directory)
 	defer r.spool.close()
 	limits := a.limits(c)

@@ -6,22 +6,15 @@ import (
 	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
-// fetcher is implemented by Blobs whose round trips are slow.
-type fetcher interface {
-	// Fetch reads parts of blobs in one round trip. A part that it cannot read is nil.
-	Fetch(ctx context.Context, extents []pack.Extent) [][]byte
-}
-
-// fetchOf returns nil unless blobs is a fetcher.
+// fetchOf returns nil unless blobs are in a database. A server without a history has no blobs.
 func fetchOf(ctx context.Context, blobs Blobs) pack.Fetch {
-	f, ok := blobs.(fetcher)
-	if !ok {
+	if blobs == nil || blobs.Database() == nil {
 		return nil
 	}
 	return func(extents []pack.Extent) [][]byte {
 		ctx, cancel := context.WithTimeout(ctx, readTime)
 		defer cancel()
-		return f.Fetch(ctx, extents)
+		return blobs.Database().Fetch(ctx, extents)
 	}
 }
 

@@ -52,7 +52,6 @@ func (a *Archive) scrubSegment(ctx context.Context, s segment) error {
 	}
 	v.Mask(a.purges)
 	r := v.newReader(ctx)
-	defer r.close()
 	r.spool.dir, _ = a.blobs.(*directory)
 	defer r.spool.close()
 	if _, err := a.rewrite(ctx, r, v.segments, new(big.Int)); err != nil {
@@ -63,7 +62,6 @@ func (a *Archive) scrubSegment(ctx context.Context, s segment) error {
 
 func (v *View) hasPurged(ctx context.Context, purges purge.List) (found bool, err error) {
 	r := v.newReader(ctx)
-	defer r.close()
 	packs, err := r.open(v.segments)
 	if err != nil {
 		return false, err

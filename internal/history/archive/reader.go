@@ -13,17 +13,10 @@ import (
 	codec "github.com/keelson-io/keelson/internal/history/segment"
 )
 
-// slicer is implemented by Blobs that can read a part of a blob.
-type slicer interface {
-	// OpenSlices returns a function that reads parts, for one goroutine. The caller calls done.
-	OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func())
-}
-
 // reader opens the segments of a View as packs, for one goroutine.
 type reader struct {
 	*View
 	slice   func(s segment, offset, length int64) ([]byte, error)
-	close   func()
 	opened  map[segment]*pack.Pack
 	decoder codec.Decoder
 	sealed  []byte
@@ -36,11 +29,7 @@ type reader struct {
 }
 
 func (v *View) newReader(ctx context.Context) *reader {
-	r := &reader{View: v, close: func() {}, opened: make(map[segment]*pack.Pack)}
-	read := func(context.Context, string, int64, int64) ([]byte, error) { return nil, ErrDropped }
-	if s, ok := v.blobs.(slicer); ok {
-		read, r.close = s.OpenSlices()
-	}
+	r := &reader{View: v, opened: make(map[segment]*pack.Pack)}
 	var whole unsaved // the last segment that could not be read in parts
 	r.slice = func(s segment, offset, length int64) ([]byte, error) {
 		if err := ctx.Err(); err != nil {
@@ -52,7 +41,7 @@ func (v *View) newReader(ctx context.Context) *reader {
 		ctx, cancel := context.WithTimeout(ctx, readTime)
 		defer cancel()
 		if whole.segment != s {
-			data, err := read(ctx, s.name(), offset, length)
+			data, err := v.blobs.Slice(ctx, s.name(), offset, length)
 			if err == nil {
 				return data, nil
 			}
@@ -155,20 +144,19 @@ func (r *reader) openOne(s segment) (*pack.Pack, error) {
 }
 
 // OpenPacks is for keelson's own queries, one at a time. open returns the packs with versions that were
-// replaced after a revision. The caller calls done.
-func (v *View) OpenPacks(ctx context.Context) (open func(after int64) ([]*pack.Pack, error), done func()) {
+// replaced after a revision.
+func (v *View) OpenPacks(ctx context.Context) (open func(after int64) ([]*pack.Pack, error)) {
 	r := v.newReader(ctx)
 	r.fetch = fetchOf(ctx, v.blobs)
 	return func(after int64) ([]*pack.Pack, error) {
 		return r.openTogether(slices.DeleteFunc(slices.Clone(v.segments), func(s segment) bool { return s.through <= after }))
-	}, r.close
+	}
 }
 
 // Records calls fn with all records, in no order. Some may come twice. They are valid until fn
 // returns. An error of fn ends it and is returned.
 func (v *View) Records(ctx context.Context, fn func(*eventlog.Record) error) error {
 	r := v.newReader(ctx)
-	defer r.close()
 	for _, s := range v.segments {
 		var err error
 		if s.packed {

@@ -14,8 +14,7 @@ import (
 func TestReleasedPack(t *testing.T) {
 	view, err := NewView(t.Context(), InDirectory("testdata/format1"), 21)
 	testaid.Must(t, err)
-	open, done := view.OpenPacks(t.Context())
-	defer done()
+	open := view.OpenPacks(t.Context())
 	packs, err := open(0)
 	testaid.Must(t, err)
 	var got strings.Builder

@@ -56,8 +56,7 @@ func (s *storedHistory) call(ctx context.Context, r *historypb.VersionsRequest, 
 	if err := fn(&historypb.VersionsResponse{Revisions: &historypb.Revisions{Oldest: s.view.Oldest(), Queries: true}}); err != nil {
 		return err
 	}
-	packs, done := s.view.OpenPacks(ctx)
-	defer done()
+	packs := s.view.OpenPacks(ctx)
 	h := &pack.History{Current: s.log.newest, Compacted: s.log.compacted, Oldest: s.view.Oldest(), Log: s.list, Read: s.read}
 	h.Packs = func(after int64) ([]*pack.Pack, error) {
 		defer waiting.For(ctx, "the retained history: its disk or database is slow or does not answer").End()

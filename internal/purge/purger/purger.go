@@ -43,6 +43,8 @@ type Purger struct {
 	data   driver.Log
 	store  *store.Store // set by Loaded
 
+	eraseApplied func(context.Context) error // nil unless the server is a node
+
 	ledger  purge.Ledger
 	wake    chan struct{} // has room for one
 	started chan struct{} // closed once the ledger has what was stored beside the data
@@ -67,8 +69,11 @@ type Purger struct {
 }
 
 // NewPurger returns the purger of the generation that has opened data.
-func (s *Server) NewPurger(data driver.Log) *Purger {
-	p := &Purger{server: s, data: data, wake: make(chan struct{}, 1), started: make(chan struct{}), erased: make(map[string]int64)}
+func (s *Server) NewPurger(data driver.Opened) *Purger {
+	p := &Purger{
+		server: s, data: data.Log, eraseApplied: data.EraseApplied,
+		wake: make(chan struct{}, 1), started: make(chan struct{}), erased: make(map[string]int64),
+	}
 	p.report.Store(new(health.Purge))
 	p.revived.Store(new(map[string]bool))
 	return p
@@ -301,12 +306,8 @@ func (p *Purger) eraseLog(ctx context.Context, newest purge.Purge) error {
 	if found, _ := os.ReadFile(path); bytes.Equal(found, receipt) { // otherwise the work is repeated
 		return nil
 	}
-	if p.server.Node != nil {
-		node, ok := p.data.(driver.Eraser)
-		if !ok {
-			return errors.New("the log of this node cannot be erased")
-		}
-		if err := node.EraseApplied(ctx); err != nil {
+	if p.eraseApplied != nil {
+		if err := p.eraseApplied(ctx); err != nil {
 			return err
 		}
 	}

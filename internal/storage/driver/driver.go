@@ -109,9 +109,6 @@ func (c *Config) ReportWait(ctx context.Context, why error) {
 	}
 }
 
-// Eraser is the Log of a node, which can erase its Raft log.
-type Eraser interface{ EraseApplied(context.Context) error }
-
 // Backend is a location that a server has opened.
 type Backend interface {
 	// Open opens the log; the caller loads it. before is the log that was loaded last,
@@ -140,6 +137,9 @@ type Backend interface {
 type Opened struct {
 	Log     Log
 	Appends Appends
+
+	// EraseApplied removes the entries that a node has applied from its Raft log. It is nil for other datastores.
+	EraseApplied func(context.Context) error
 
 	// ClusterID is 0 if the data has none. It can change with the data: after a restore, or when a new node receives the database.
 	ClusterID uint64

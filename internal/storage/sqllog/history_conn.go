@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/pack"
 )
 
@@ -86,15 +87,16 @@ func (h *HistoryReader) withReader(fn func(*timedConn) error) error {
 	return h.reader.use(&timedConn{DB: db, expires: time.Now().Add(sharedConnTime), fetched: make(map[pack.Extent][]byte)}, fn)
 }
 
-// OpenSlices returns a function that reads parts of blobs. After an error, the caller tries Get. It calls done at the end.
-func (h *HistoryReader) OpenSlices() (read func(ctx context.Context, name string, offset, length int64) ([]byte, error), done func()) {
-	return func(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
-		err = h.withReader(func(c *timedConn) error {
-			return c.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
-		})
-		return data, err
-	}, func() {}
+// Slice implements archive.Blobs.
+func (h *HistoryReader) Slice(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
+	err = h.withReader(func(c *timedConn) error {
+		return c.QueryRowContext(ctx, h.SQL.Slice, offset+1, length, name).Scan(&data)
+	})
+	return data, err
 }
+
+// Database implements archive.Blobs.
+func (h *HistoryReader) Database() archive.Database { return h }
 
 // Fetch reads parts of blobs in one statement, for keelson's own queries. A part that it cannot read is nil.
 func (h *HistoryReader) Fetch(ctx context.Context, extents []pack.Extent) [][]byte {

@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/pack"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/hostselect"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
@@ -456,6 +457,16 @@ type modelHistory struct{ db *modelDB }
 
 func (h modelHistory) conn() *modelConn { return &modelConn{modelPool: &modelPool{db: h.db}} }
 func (modelHistory) Scarce() bool       { return false }
+
+func (modelHistory) Slice(context.Context, string, int64, int64) ([]byte, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (h modelHistory) Database() archive.Database { return h }
+
+func (modelHistory) Fetch(_ context.Context, extents []pack.Extent) [][]byte {
+	return make([][]byte, len(extents))
+}
 
 func (h modelHistory) Put(ctx context.Context, name string, data []byte) error {
 	return h.conn().InsertBlob(ctx, name, data)

@@ -52,7 +52,7 @@ type history struct {
 	*sqllog.HistoryWriter
 }
 
-var _ archive.SharedBlobs = history{}
+var _ archive.Blobs = history{}
 
 func (h history) with(ctx context.Context, standby bool, fn func(*sql.Conn) error) error {
 	db, err := h.HistoryReader.Open(standby)

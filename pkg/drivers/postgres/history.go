@@ -42,7 +42,7 @@ type history struct {
 	*sqllog.HistoryWriter
 }
 
-var _ archive.SharedBlobs = history{}
+var _ archive.Blobs = history{}
 
 // History implements driver.Offline.
 func (p Place) History() archive.Blobs {
