@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -24,10 +23,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/ticket"
 )
 
-// olderLeaderGrace is how long a replaced leader that accepts no tickets may take to answer
-// the requests that it already has. It learns their outcome as soon as it hears from the next
-// leader. A leader that is paused or cut off does not answer in this time.
-const olderLeaderGrace = time.Second
+// errOlderLeader answers the requests for a leader that accepts no tickets. It could apply a write twice, so it gets none.
+var errOlderLeader = status.Error(codes.FailedPrecondition, "keelson: the leader is an older keelson and must be upgraded")
 
 // errLeaderFailed answers requests whose outcome is unknown.
 var errLeaderFailed = rpctypes.ErrGRPCTimeoutDueToLeaderFail
@@ -39,6 +36,14 @@ var errUnanswered = errors.New("the leader has not answered")
 func orUnanswered(err error) error {
 	if isUndecided(err) {
 		return errUnanswered
+	}
+	return err
+}
+
+// orOlderLeader converts the error of a call to a service that every supported release has.
+func orOlderLeader(err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return errOlderLeader
 	}
 	return err
 }
@@ -119,8 +124,9 @@ type link struct {
 	wake          chan struct{} // 1 buffered: there is something to send
 	hasAnswers    chan struct{} // 1 buffered: answered is not empty
 	ended         chan struct{} // closed when nobody waits for this leader any more
+	accepted      chan struct{} // closed by run once the leader has said that it accepts tickets
 	warned        bool          // belongs to run: see warn
-	older         atomic.Bool   // the leader accepts no tickets, or this node has none; never reset
+	loggedOlder   sync.Once
 
 	mu              sync.Mutex
 	last            uint64           // mu; number of the newest call
@@ -130,6 +136,13 @@ type link struct {
 	answered        []*call          // mu; calls whose results this node does not show yet
 	closed          bool             // mu; another node leads: the link takes no more calls
 	expiryScheduled bool             // mu; expireCalls will be called
+	attempt         *attempt         // mu; the stream that is open, or is opened next
+}
+
+// attempt is one stream of a link.
+type attempt struct {
+	ended chan struct{}
+	err   error // set before ended is closed
 }
 
 // call is a request for the leader.
@@ -160,12 +173,11 @@ func (c *call) failure(err error) error {
 }
 
 func newLink(n *Node, leader Leader) *link {
-	l := &link{
+	return &link{
 		node: n, leader: connOf(leader), open: make(map[uint64]*call),
+		accepted: make(chan struct{}), attempt: &attempt{ended: make(chan struct{})},
 		recheckLeader: make(chan struct{}, 1), wake: make(chan struct{}, 1), hasAnswers: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
-	l.older.Store(leader.Tickets == nil)
-	return l
 }
 
 func (l *link) isClosed() bool {
@@ -187,8 +199,8 @@ func (l *link) run(ctx context.Context) {
 	running.Go(func() { l.applyLoop(ctx) })
 	for carrying.Err() == nil {
 		err := l.runStream(carrying)
-		l.failInFlight()
 		l.warn(err)
+		l.endAttempt(err)
 		select { // gRPC pauses between connections; this pause is for a leader that refuses the stream
 		case <-time.After(retryInterval):
 		case <-carrying.Done():
@@ -201,11 +213,22 @@ func (l *link) run(ctx context.Context) {
 // warn logs why a stream has ended, once until the next answer arrives. It leaves out
 // lost connections, which package raftlog logs.
 func (l *link) warn(err error) {
+	if errors.Is(err, errOlderLeader) {
+		l.logOlder()
+		return
+	}
 	if code := status.Code(err); l.warned || code == codes.Unavailable || code == codes.Canceled {
 		return
 	}
 	l.node.cfg.Logger.WithError(err).Warn("cannot pass requests on to the leader; trying again")
 	l.warned = true
+}
+
+// logOlder logs errOlderLeader, once for each leader and term.
+func (l *link) logOlder() {
+	l.loggedOlder.Do(func() {
+		l.node.cfg.Logger.Errorf("the leader is an older keelson and must be upgraded: this node passes no writes on to member %x", l.leader.id)
+	})
 }
 
 // watchLeader returns when a later term has a leader, or when ctx ends.
@@ -223,10 +246,6 @@ func (l *link) watchLeader(ctx context.Context) {
 		}
 	}
 	l.close()
-	if !l.older.Load() {
-		return
-	}
-	jobs.Sleep(ctx, olderLeaderGrace)
 }
 
 // close stops the link from accepting calls, and fails those that have not been sent.
@@ -234,8 +253,13 @@ func (l *link) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
+	l.failQueued(rpctypes.ErrGRPCNoLeader)
+}
+
+// failQueued fails the calls that have not been sent. mu is held.
+func (l *link) failQueued(err error) {
 	for _, c := range l.queue {
-		l.complete(c, rpctypes.ErrGRPCNoLeader)
+		l.complete(c, err)
 	}
 	l.queue = nil
 }
@@ -243,7 +267,7 @@ func (l *link) close() {
 // call lets the leader answer r. ErrGRPCNoLeader: the leader did not get the request,
 // or refused it since it does not lead. ErrGRPCTimeout: the request is done, but this
 // node does not show the result. errLeaderFailed: the outcome is unknown.
-// errUnanswered: the outcome is that of t.
+// errUnanswered: the outcome is that of t. errOlderLeader: the request was not sent.
 func (l *link) call(ctx context.Context, r *Request, t ticket.Ticket, limit limit) error {
 	c := &call{
 		kind: r.Kind, caller: l.node.cfg.Caller(ctx), req: r.Message, size: proto.Size(r.Message), resp: r.Response,
@@ -340,8 +364,9 @@ func (l *link) expireCalls() {
 	}
 }
 
-// failInFlight fails the calls that were sent but not answered before their stream ended.
-func (l *link) failInFlight() {
+// endAttempt fails the calls that were sent but not answered before their stream ended with err. The
+// others wait for the next stream, unless the leader is too old.
+func (l *link) endAttempt(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.canceled = nil
@@ -350,6 +375,30 @@ func (l *link) failInFlight() {
 			l.complete(c, c.failure(errLeaderFailed))
 		}
 	}
+	if errors.Is(err, errOlderLeader) {
+		l.failQueued(err)
+	}
+	l.attempt.err = err
+	close(l.attempt.ended)
+	l.attempt = &attempt{ended: make(chan struct{})}
+}
+
+// awaitAccepted returns nil once the leader has said that it accepts tickets. The error is errOlderLeader or ErrGRPCNoLeader.
+func (l *link) awaitAccepted(ctx context.Context) error {
+	l.mu.Lock()
+	current := l.attempt
+	l.mu.Unlock()
+	select {
+	case <-l.accepted:
+		return nil
+	case <-current.ended:
+		if errors.Is(current.err, errOlderLeader) {
+			return errOlderLeader
+		}
+	case <-l.ended:
+	case <-ctx.Done():
+	}
+	return rpctypes.ErrGRPCNoLeader
 }
 
 // runStream sends and receives on one stream until that ends.
@@ -363,10 +412,15 @@ func (l *link) runStream(ctx context.Context) error {
 	}
 	header, err := stream.Header()
 	if err != nil || header == nil { // refused: nothing was sent
-		return stream.RecvMsg(new(frames))
+		return orOlderLeader(stream.RecvMsg(new(frames)))
 	}
 	if len(header.Get(ticketsKey)) == 0 {
-		l.older.Store(true)
+		return errOlderLeader
+	}
+	select {
+	case <-l.accepted:
+	default:
+		close(l.accepted)
 	}
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -412,9 +466,6 @@ func (l *link) take(calls []*call, canceled []uint64) ([]*call, []uint64) {
 			break
 		}
 		size += sizeFrame(c.size)
-		if l.older.Load() {
-			c.ticket = ticket.Ticket{}
-		}
 		c.sent = true
 		calls = append(calls, c)
 	}

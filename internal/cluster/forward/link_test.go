@@ -323,48 +323,18 @@ func TestForwardUnshown(t *testing.T) {
 }
 
 // TestForwardNextLeader: when another node becomes the leader, it gets the requests
-// that were not sent. An old leader without tickets may still answer those that it has for a while.
-// After that their outcome is unknown.
+// that were not sent. Without tickets, the outcome of those that the old leader has is unknown.
 func TestForwardNextLeader(t *testing.T) {
 	old, next := startLeader(t, 8), startLeader(t, 9)
 	f := startFollower(t, old, time.Minute)
-	answered, lost := f.put(testaid.Context(t), "a"), f.put(testaid.Context(t), "a")
-	s := old.next(t)
-	requests := s.message()
-	for len(requests) < 2 {
-		requests = append(requests, s.message()...)
-	}
-	alone := make(chan error, 1)
-	go func() {
-		alone <- f.send(testaid.Context(t), &Request{
-			Method: pb.Lease_LeaseRevoke_FullMethodName, Message: &pb.LeaseRevokeRequest{ID: 1}, Response: new(pb.LeaseRevokeResponse),
-		})
-	}()
-	<-old.others
-	begun := time.Now()
+	lost := f.put(testaid.Context(t), "a")
+	old.next(t).message()
 	f.follow(next.id, next.conn)
 	put := f.put(testaid.Context(t), "b")
-	other := next.next(t)
-	other.respond(other.message()[0].id, answerOf(8))
+	s := next.next(t)
+	s.respond(s.message()[0].id, answerOf(8))
 	if r := <-put; r.err != nil {
 		t.Errorf("through the next leader: %v", r.err)
 	}
-	s.respond(requests[0].id, answerOf(7))
-	var outcomes []error
-	for range 2 {
-		select {
-		case r := <-answered:
-			outcomes = append(outcomes, r.err)
-		case r := <-lost:
-			outcomes = append(outcomes, r.err)
-		}
-	}
-	if outcomes[0] != nil {
-		t.Errorf("the old leader's answer: %v", outcomes[0])
-	}
-	wantError(t, outcomes[1], rpctypes.ErrGRPCTimeoutDueToLeaderFail)
-	wantError(t, <-alone, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
-	if took := time.Since(begun); took < olderLeaderGrace || took > 10*olderLeaderGrace {
-		t.Errorf("it took %v", took)
-	}
+	wantError(t, (<-lost).err, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
 }

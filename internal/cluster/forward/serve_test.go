@@ -211,7 +211,7 @@ func TestForwardTrace(t *testing.T) {
 }
 
 // TestUnknownFrame: a node answers the request after a frame of a kind that it does not
-// know. Older nodes do so with a traceFrame.
+// know.
 func TestUnknownFrame(t *testing.T) {
 	gate := newGate()
 	stream := newFakeStream(t)
@@ -247,6 +247,7 @@ func TestForwardCallerAlone(t *testing.T) {
 	leader := revoker{asked: make(chan string, 1)}
 	g := grpc.NewServer()
 	pb.RegisterLeaseServer(g, leader)
+	New(Config{ClusterID: testCluster, NodeID: 9}).Register(g, nil)
 	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, g)}, time.Minute)
 	ctx := context.WithValue(testaid.Context(t), testCallerKey{}, []byte("\x00ann"))
 	err := f.send(ctx, &Request{

@@ -2,11 +2,15 @@ package forward
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
+	logrustest "github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -110,21 +114,50 @@ func (f *follower) revoke(ctx context.Context, r Request) <-chan error {
 	return done
 }
 
-// TestOlderLeaderGetsNoTicket: it might apply a write in a later term, so the log proves nothing.
-func TestOlderLeaderGetsNoTicket(t *testing.T) {
-	old, next := startLeader(t, 8), startLeader(t, 9)
-	old.older.Store(true)
-	f := startFollower(t, old, time.Minute)
-	book := f.useTickets()
-	put, revoke := f.put(testaid.Context(t), "a"), f.revoke(testaid.Context(t), Request{Once: true})
-	if all := old.next(t).message(); len(all) != 1 || all[0].kind != Put {
-		t.Errorf("the leader got %+v", all)
+// TestOlderLeaderIsRefused: a leader without tickets might apply a write twice, so it gets none. The client and
+// the log learn why, and the next leader gets writes again.
+func TestOlderLeaderIsRefused(t *testing.T) {
+	const want = "the leader is an older keelson and must be upgraded"
+	for name, write := range map[string]func(context.Context, *follower) error{
+		"in a frame":              func(ctx context.Context, f *follower) error { return (<-f.put(ctx, "a")).err },
+		"a call with a ticket":    func(ctx context.Context, f *follower) error { return <-f.revoke(ctx, Request{Once: true}) },
+		"a call without a ticket": func(ctx context.Context, f *follower) error { return <-f.revoke(ctx, Request{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			old, next := startLeader(t, 8), startLeader(t, 9)
+			old.older.Store(true)
+			logger, hook := logrustest.NewNullLogger()
+			f := startFollowerThatLogs(t, old, 5*time.Second, logger)
+			f.useTickets()
+			for range 2 {
+				err := write(testaid.Context(t), f)
+				if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), want) {
+					t.Errorf("the client got %v", err)
+				}
+			}
+			if logged := hook.AllEntries(); len(logged) != 1 || !strings.Contains(logged[0].Message, want) {
+				t.Errorf("the log has %d entries, and the last is %+v", len(logged), hook.LastEntry())
+			}
+			var message frames
+			if err := old.next(t).stream.RecvMsg(&message); err == nil || len(old.others) > 0 {
+				t.Errorf("the leader got the frames %q and %d calls", message, len(old.others))
+			}
+
+			f.follow(next.id, next.conn)
+			put := f.put(testaid.Context(t), "b")
+			s := next.next(t)
+			request, _ := s.ticketed()
+			s.respond(request.id, answerOf(7))
+			testaid.Must(t, (<-put).err)
+		})
 	}
-	<-old.others
-	f.follow(next.id, next.conn)
-	book.Applied(1, 2)
-	wantError(t, (<-put).err, errLeaderFailed)
-	wantError(t, <-revoke, errLeaderFailed)
+}
+
+// TestLeaderWithoutStreamsIsRefused: the oldest leaders do not know the service of the stream.
+func TestLeaderWithoutStreamsIsRefused(t *testing.T) {
+	f := startFollower(t, &scriptedLeader{id: 9, conn: serveOn(t, grpc.NewServer())}, time.Minute)
+	f.useTickets()
+	wantError(t, (<-f.put(testaid.Context(t), "a")).err, errOlderLeader)
 }
 
 func TestSnapshotLeavesOutcomeUnknown(t *testing.T) {

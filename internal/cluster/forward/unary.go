@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"go.opentelemetry.io/otel/trace"
@@ -14,11 +15,12 @@ import (
 )
 
 // ticketsKey is the metadata that has the ticket of a request with a call of its own. In the header of a stream, it says
-// that the leader accepts tickets.
+// that the leader accepts tickets. Without that header, this release sends no writes, and ff0d5a77 sends no tickets.
 const ticketsKey = "keelson-ticket-bin"
 
 // ticketedPrefix precedes the service's name in a call with a ticket. An older release would ignore the ticket, and
-// might apply the write in any term. It does not know this service, and so refuses the call.
+// might apply the write in any term. It does not know this service, and so refuses the call. ff0d5a77 calls
+// and serves these names, so they must not change.
 const ticketedPrefix = "keelson.ticketed."
 
 // Ticketed returns a registrar that registers services on g for requests with Request.Once. g is the server that only
@@ -50,16 +52,19 @@ func PlainMethod(name string) string { return strings.Replace(name, "/"+ticketed
 // invoke is call, with a gRPC call of its own. It does not wait until this node shows the result.
 func (l *link) invoke(ctx context.Context, r *Request, t ticket.Ticket) error {
 	ctx = l.node.Outgoing(ctx)
-	if t != (ticket.Ticket{}) && !l.older.Load() {
-		withTicket := metadata.AppendToOutgoingContext(ctx, ticketsKey, string(t.Append(nil)))
-		err := l.invokeUntil(withTicket, l.ended, "/"+ticketedPrefix+strings.TrimPrefix(r.Method, "/"), r)
-		if status.Code(err) != codes.Unimplemented {
-			return orUnanswered(err)
+	if t != (ticket.Ticket{}) {
+		ctx = metadata.AppendToOutgoingContext(ctx, ticketsKey, string(t.Append(nil)))
+		err := orOlderLeader(l.invokeUntil(ctx, l.ended, "/"+ticketedPrefix+strings.TrimPrefix(r.Method, "/"), r))
+		if errors.Is(err, errOlderLeader) {
+			l.logOlder()
 		}
-		l.older.Store(true)
+		return orUnanswered(err)
 	}
-	if r.ReadOnly || l.older.Load() {
+	if r.ReadOnly {
 		return l.invokeUntil(ctx, l.ended, r.Method, r)
+	}
+	if err := l.awaitAccepted(ctx); err != nil {
+		return err
 	}
 	// Only the leader can answer a change of members or users, and it still does so after it was replaced.
 	return l.invokeUntil(ctx, nil, r.Method, r)

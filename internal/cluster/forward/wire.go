@@ -43,11 +43,10 @@ const (
 	callerFrame   Kind = 7 // the body is the caller of the request in the next frame: see Config.Caller
 
 	// traceFrame comes before the other frames of a traced request. The body is
-	// tracing.Parent. The frame has number 0, which no request has: an older node refuses
-	// it, and nobody waits for the answer.
+	// tracing.Parent. The frame has number 0, which no request has.
 	traceFrame Kind = 8
 
-	ticketFrame Kind = 9 // the body is the ticket of the next request; only for a leader that has sent ticketsKey
+	ticketFrame Kind = 9 // the body is the ticket of the next request
 )
 
 const (
