@@ -81,20 +81,9 @@ func (n *Node) Longer(ctx context.Context) (conns []*grpc.ClientConn) {
 		s = n.survey(ctx)
 	}
 	for _, from := range s.sources {
-		if from.offer.Blobs != nil || n.neverPurged(ctx) { // an older release would show purged versions
-			conns = append(conns, from.Conn)
-		}
+		conns = append(conns, from.Conn)
 	}
 	return conns
-}
-
-func (n *Node) neverPurged(ctx context.Context) bool {
-	st, err := n.Store(ctx)
-	if err != nil {
-		return false
-	}
-	purges, err := st.Purges(ctx)
-	return err == nil && len(purges) == 0
 }
 
 // Run copies what this node lacks, until ctx ends. While it lacks nothing, it sends no requests.
@@ -173,11 +162,8 @@ func (n *Node) revisions(ctx context.Context) (oldest, compacted int64, err erro
 // copyFrom copies from the first source that works.
 func (n *Node) copyFrom(ctx context.Context, s *survey) (failed error) {
 	for _, from := range s.sources {
-		err := errOlderRelease
-		if from.offer.Blobs != nil {
-			err = n.Archive.Backfill(ctx, from.offer, func(name string, size int64) ([]byte, error) { return n.fetch(ctx, from.Peer, name, size) })
-		}
-		if err != nil {
+		fetch := func(name string, size int64) ([]byte, error) { return n.fetch(ctx, from.Peer, name, size) }
+		if err := n.Archive.Backfill(ctx, from.offer, fetch); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", from.Name, err))
 			continue
 		}

@@ -7,13 +7,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
-	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/history/archive"
-	"github.com/keelson-io/keelson/internal/history/historypb"
 )
 
 const (
@@ -25,9 +21,8 @@ const (
 )
 
 var (
-	errOlderRelease = errors.New("it runs an older keelson")
-	errStranger     = errors.New("this node belongs to another cluster")
-	errUnreachable  = errors.New("its peer URL cannot be used")
+	errStranger    = errors.New("this node belongs to another cluster")
+	errUnreachable = errors.New("its peer URL cannot be used")
 )
 
 type request struct {
@@ -82,16 +77,8 @@ func (n *Node) call(ctx context.Context, p Peer, method string, r request, respo
 func (n *Node) askOffer(ctx context.Context, p Peer) (offer archive.Offer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	if err := n.call(ctx, p, "Offer", request{}, &offer); status.Code(err) != codes.Unimplemented {
-		return offer, err
-	}
-	// An older release hands out no segments, but it answers questions.
-	stream, err := historypb.NewHistoryClient(p.Conn).Versions(health.AsNode(ctx), new(historypb.VersionsRequest))
-	if err != nil {
-		return offer, err
-	}
-	resp, err := stream.Recv()
-	return archive.Offer{Oldest: resp.GetRevisions().GetOldest()}, err
+	err = n.call(ctx, p, "Offer", request{}, &offer)
+	return offer, err
 }
 
 func (n *Node) fetch(ctx context.Context, p Peer, name string, size int64) ([]byte, error) {

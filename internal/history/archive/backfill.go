@@ -15,7 +15,7 @@ import (
 // Offer lists the history of a node for another node of its cluster. It is sent as JSON.
 type Offer struct {
 	Oldest int64            `json:"oldest"` // the compact revision including the history
-	Blobs  map[string]int64 `json:"blobs"`  // sizes by name; nil if the node is of an older release
+	Blobs  map[string]int64 `json:"blobs"`  // sizes by name
 }
 
 // lackFormat names a note that the store's history begins at this revision, and this node's begins later.
