@@ -62,10 +62,6 @@ func (d *departures) step(ctx context.Context) error {
 		return running().err
 	case o.Verb == departure.Promote:
 		action, err = jobs.PromoteLearner, n.PromoteMember(ctx, o.ID)
-	case running().older:
-		o.Notes = append(o.Notes, fmt.Sprintf("Member %x keeps its vote until all members are upgraded. "+
-			"Before you switch its machine off, run keelson member remove %[1]x.", o.ID))
-		return nil
 	default:
 		if err = n.checkRelease(ctx, o.ID); err == nil {
 			err = n.newest().DemoteMember(ctx, o.ID)
@@ -80,15 +76,17 @@ func (d *departures) step(ctx context.Context) error {
 // census is what nodes say about themselves.
 type census struct {
 	sizes []int
-	older bool  // one would stop at the entry of a standby
-	err   error // one has not answered
+	err   error // one has not answered, or is too old
 }
 
 func (c *census) add(p profile, err error) {
 	if p.Size > 0 {
 		c.sizes = append(c.sizes, p.Size)
 	}
-	c.older, c.err = c.older || p.ID != 0 && !p.KnowsStandbys, cmp.Or(c.err, err)
+	if len(p.Members) > 0 && !p.KnowsStandbys { // it would stop at the entry of a standby
+		err = fmt.Errorf("%s is an older keelson and must be upgraded", p)
+	}
+	c.err = cmp.Or(c.err, err)
 }
 
 // observe asks the running members only if their answers are needed. newcomer may be zero.
@@ -133,7 +131,7 @@ func (d *departures) readmit(ctx context.Context, p profile, learner clusterspec
 	if err := links.CheckReturn(c, clusterspec.Member{ID: p.Former, PeerURLs: learner.PeerURLs}, true); err != nil {
 		return false, status.Error(staysOutCode, err.Error())
 	}
-	return !running().older, links.Readmit(ctx, st.Txn, p.Former, learner.ID)
+	return true, links.Readmit(ctx, st.Txn, p.Former, learner.ID)
 }
 
 // Departures describes the members whose Kubernetes Nodes were deleted, for keelson status. Only the leader knows them.

@@ -216,10 +216,10 @@ func (n *Node) inherit(ctx context.Context, leader clusterspec.Member) error {
 	if n.set.Inherit == nil || memberfile.Load(n.dir).Former != 0 { // a reboot changes no settings
 		return nil
 	}
-	shared, err := n.callAny(ctx, leader.PeerURLs, methodSettings, profile{})
-	if errors.Is(err, errors.ErrUnsupported) { // an earlier release
+	if n.set.TokenFile == "" { // only a cluster with a token shares its settings
 		return nil
 	}
+	shared, err := n.callAny(ctx, leader.PeerURLs, methodSettings, profile{})
 	if err != nil {
 		return fmt.Errorf("the leader has not told its settings: %w", err)
 	}

@@ -63,5 +63,8 @@ func (n *Node) acceptsRemoval(ctx context.Context, peer uint64) bool {
 		return false
 	}
 	err := raftpeer.Invoke(ctx, conn, "/"+removalService+"/Check", n.id.Node, nil)
-	return err == nil || status.Code(err) == codes.Unimplemented // an older version decides after the handover
+	if status.Code(err) == codes.Unimplemented {
+		n.log.Warnf("member %x is an older keelson and must be upgraded: it cannot confirm the leader's removal", peer)
+	}
+	return err == nil
 }

@@ -19,7 +19,7 @@ const backupMemory = 5 * time.Second
 type backupState int
 
 const (
-	backupUntold  backupState = iota // an earlier release, which ranks nodes without their backups
+	backupUntold  backupState = iota // a node with --initial-cluster or an older keelson; neither ranks backups
 	backupNone                       // or the node has no --restore-if-empty
 	backupBarred                     // there is one, but this node may not restore it
 	backupFound                      // the newest ranks first

@@ -40,7 +40,7 @@ const (
 
 // profile is what a node says about itself, both as request and as response.
 type profile struct {
-	Process  string   `json:"process,omitempty"` // random
+	Process  string   `json:"process,omitempty"` // random; ff0d5a77 ignores the Ready of a member without it
 	PeerURLs []string `json:"peerURLs,omitempty"`
 	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called a newcomer, or of a member's detours
 
@@ -62,7 +62,8 @@ type profile struct {
 	Ready   bool                 `json:"ready,omitempty"`
 	Size    int                  `json:"size,omitempty"` // --cluster-size
 
-	KnowsStandbys bool `json:"knowsStandbys,omitempty"` // false in earlier releases
+	// KnowsStandbys is true for every member. Without it, a leader of ff0d5a77 takes the member for an older one, and makes no standbys.
+	KnowsStandbys bool `json:"knowsStandbys,omitempty"`
 
 	Revision int64                 `json:"revision,omitempty"`
 	Recovery *clusterspec.Recovery `json:"recovery,omitempty"`
@@ -79,7 +80,7 @@ func (p profile) claimed() []string {
 }
 
 func (p profile) serves() bool {
-	untold := p.Process == "" // by an earlier release
+	untold := p.Process == "" // by an older keelson, which keelson join must not take for a lost node
 	return p.Leader != 0 && (p.Ready || untold)
 }
 
@@ -130,7 +131,7 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	case err == nil || !remote:
 		return response, err
 	case s.Code() == codes.Unimplemented:
-		return response, advice.Tag(fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address), errors.ErrUnsupported)
+		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address)
 	case s.Code() == staysOutCode:
 		return response, advice.Tag(fmt.Errorf("%s: %w", s.Message(), raftlog.ErrRemoved), errFinal)
 	case errors.Is(err, rpctypes.ErrGRPCUnhealthy):
