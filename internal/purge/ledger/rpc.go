@@ -48,12 +48,8 @@ func List(ctx context.Context, conn grpc.ClientConnInterface, keys pack.Ranges) 
 	return purge.DecodeAll(resp.GetKvs()...).Within(keys), err
 }
 
-// Exchange tells another node of the progress of all, and returns its state. That of an earlier release is empty.
+// Exchange tells another node of the progress of all, and returns its state.
 func Exchange(ctx context.Context, conn grpc.ClientConnInterface, erased map[string]int64) (purge.State, error) {
 	text, _ := json.Marshal(purge.State{Erased: erased}) // it has only plain values
-	s, err := call(ctx, conn, purge.ExchangeMethod, wrapperspb.Bytes(text))
-	if status.Code(err) == codes.Unimplemented {
-		return purge.State{}, nil
-	}
-	return s, err
+	return call(ctx, conn, purge.ExchangeMethod, wrapperspb.Bytes(text))
 }
