@@ -50,22 +50,3 @@ func causeOf(err error) advice.Code {
 	}
 	return causeUnreachable
 }
-
-// cause returns why n is down. Older servers report only a message, in these words.
-func (n *Node) cause() advice.Code {
-	switch {
-	case n.Cause != "":
-		return n.Cause
-	case n.Error == "this node has no data, and is waiting to join":
-		return causeEmpty
-	case n.Error == "another member of this cluster answers at its address":
-		return causeSwapped
-	case n.Error == "another server answers at its address":
-		return causeStranger
-	case strings.HasSuffix(n.Error, "handshake failed: context deadline exceeded"):
-		return causeSlowHandshake
-	case strings.Contains(n.Error, "handshake failed"), strings.Contains(n.Error, "cannot act as a node"):
-		return causeRejected
-	}
-	return causeUnreachable
-}

@@ -11,7 +11,6 @@ import (
 	"github.com/keelson-io/keelson/internal/net/listen"
 )
 
-// TestCause: a failed call is classified alike by this server's code, and by an older server's message.
 func TestCause(t *testing.T) {
 	connecting := func(text string) error { return status.Errorf(codes.Unavailable, "connection error: desc = %q", text) }
 	for _, c := range []struct {
@@ -28,10 +27,8 @@ func TestCause(t *testing.T) {
 		{connecting("transport: Error while dialing: connection refused"), causeUnreachable},
 		{context.DeadlineExceeded, causeUnreachable},
 	} {
-		for _, n := range []Node{{Cause: causeOf(c.err), Error: "reworded"}, {Error: describe(c.err)}} {
-			if n.cause() != c.want {
-				t.Errorf("%v, reported as %q and %q: %s, want %s", c.err, n.Cause, n.Error, n.cause(), c.want)
-			}
+		if got := causeOf(c.err); got != c.want {
+			t.Errorf("%v: %s, want %s", c.err, got, c.want)
 		}
 	}
 }

@@ -293,7 +293,7 @@ func (r *Report) adviceForLearner(n *Node) string {
 
 func (r *Report) judgeDown(n *Node) {
 	text, next := fmt.Sprintf("%s does not answer: %s.", n.Label(), n.Error), "Start it, or check the network to it."
-	switch cause := n.cause(); {
+	switch cause := n.Cause; {
 	case n.Role == Instance:
 		next = "Start it, or check its connection to the database, also for large packets (MTU). " +
 			"If it is gone for good, or came from a restored dump, it leaves this list after an hour."

@@ -52,11 +52,13 @@ func TestJudge(t *testing.T) {
 		{func(a, b *Node) { a.State, a.Name = Down, b.Name }, Unhealthy, "keelson member remove a"},
 		{func(a, _ *Node) { a.State, a.PeerURLs = Down, []string{"http://typo:1"} }, Unhealthy, "peer URL http://typo:1 is wrong, run: etcdctl member update a --peer-urls=URL"},
 		{func(a, _ *Node) { a.State, a.Name = Down, "x; y\x1b" }, Unhealthy, `x; y\u001b does not answer`},
-		{func(a, _ *Node) { a.State, a.Error = Down, "TLS handshake failed: x" }, Unhealthy, "Correct the tokens"},
-		{func(a, _ *Node) { a.State, a.Error = Down, "handshake failed: context deadline exceeded" }, Unhealthy, "large packets"},
-		{func(a, _ *Node) { a.State, a.Error = Down, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
-		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "at its own address"},
-		{func(a, _ *Node) { a.State, a.Error = Down, errStranger.Error() }, Unhealthy, "belongs to a separate cluster"},
+		{func(a, _ *Node) { a.State, a.Cause, a.Error = Down, causeRejected, "TLS handshake failed: x" }, Unhealthy, "Correct the tokens"},
+		{func(a, _ *Node) {
+			a.State, a.Cause, a.Error = Down, causeSlowHandshake, "handshake failed: context deadline exceeded"
+		}, Unhealthy, "large packets"},
+		{func(a, _ *Node) { a.State, a.Cause, a.Error = Down, causeEmpty, WaitingToJoin }, Unhealthy, "that its disk is mounted"},
+		{func(a, _ *Node) { a.State, a.Cause, a.Error = Down, causeStranger, errStranger.Error() }, Unhealthy, "at its own address"},
+		{func(a, _ *Node) { a.State, a.Cause, a.Error = Down, causeStranger, errStranger.Error() }, Unhealthy, "belongs to a separate cluster"},
 		{func(a, _ *Node) { a.Alarms = []Alarm{{"CORRUPT", "b"}} }, Unhealthy, "raised for b: writes"},
 		{func(a, _ *Node) { a.Alarms = []Alarm{{"CORRUPT", "ff"}} }, Unhealthy, "raised for ff, which is not a current member: writes"},
 		{func(a, _ *Node) { a.Disk = &Disk{Free: 50 << 30, Total: 1 << 40} }, OK, "50.0 GiB"},

@@ -56,7 +56,7 @@ type Takeover struct {
 // running reports whether a node that has not answered shows signs of life.
 func (r *Report) running(n *Node) bool {
 	heard := r.count(func(o *Node) bool { return slices.Contains(o.Progress.Hears, n.ID) }) > 0
-	return heard || n.cause() == causeSlowHandshake
+	return heard || n.Cause == causeSlowHandshake
 }
 
 // sound reports whether a majority can count on n.

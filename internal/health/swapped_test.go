@@ -35,7 +35,7 @@ func TestSwappedAddresses(t *testing.T) {
 func TestReplacementAtSameAddress(t *testing.T) {
 	for role, want := range map[string]bool{Learner: true, Voter: false} {
 		r := soundCluster()
-		r.Nodes[2] = Node{ID: "c", Name: "c", Role: Voter, State: Down, Error: errSwapped.Error()}
+		r.Nodes[2] = Node{ID: "c", Name: "c", Role: Voter, State: Down, Cause: causeSwapped, Error: errSwapped.Error()}
 		r.Nodes = append(r.Nodes, Node{ID: "d", Name: "d", Role: role, State: Up})
 		r.Judge()
 		if text := strings.Join(strings.Fields(r.Text()), " "); strings.Contains(text, "keelson member remove c") != want {
