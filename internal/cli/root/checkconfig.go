@@ -19,7 +19,6 @@ import (
 	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/net/listen"
-	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -151,12 +150,8 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	if c.ConfigFile == "" {
 		return config.Usagef("no keelson service with a configuration file is installed: add --config-file")
 	}
-	var implied [][2]string
-	if own := driver.ImpliedPeerURL(c.Server.Host, new(c.Server.NodeConfig())); own != "" { // earlier releases need it
-		implied = append(implied, [2]string{"listen-peer-urls", own})
-	}
 	inherited := generated.InheritedPath(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited))
-	text, err := generated.Merge(c.ConfigFile, inherited, implied...)
+	text, err := generated.Merge(c.ConfigFile, inherited)
 	if err != nil {
 		return err
 	}

@@ -114,8 +114,8 @@ func flagText(node *yaml.Node) string {
 	return node.Value + strings.Join(items, ",")
 }
 
-// Merge returns the content of configFile with its generated settings, those at inherited, and any implied ones, written into it.
-func Merge(configFile, inherited string, implied ...[2]string) ([]byte, error) {
+// Merge returns the content of configFile with its generated settings, and those at inherited, written into it.
+func Merge(configFile, inherited string) ([]byte, error) {
 	config, err := yamlfile.Read(configFile)
 	if err != nil {
 		return nil, err
@@ -127,9 +127,6 @@ func Merge(configFile, inherited string, implied ...[2]string) ([]byte, error) {
 	values := settings.InEffect(config)
 	more, err := settings.Inherited(inherited, config)
 	maps.Copy(values, more)
-	for _, pair := range implied {
-		values[pair[0]] = pair[1]
-	}
 	if err != nil || len(values) == 0 {
 		return config, err
 	}

@@ -55,7 +55,17 @@ type ClusterConfig struct {
 	PeerTLS endpoint.TLSConfig
 }
 
-// ImpliedPeerURL returns the URL of the machine h if a node with a token is given none, or else "". All nodes can so have the same settings.
+// SetDefaults sets the fields that are empty and have a default.
+func (c *ClusterConfig) SetDefaults() {
+	c.InitialClusterState = cmp.Or(c.InitialClusterState, ClusterStateNew)
+	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultClusterToken)
+	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
+	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
+}
+
+// ImpliedPeerURL returns the URL of the machine h if a node with a token is given none, or else "".
+// All nodes can so have the same settings.
 func ImpliedPeerURL(h system.Host, c *ClusterConfig) string {
 	if c.TokenFile == "" || len(c.ListenPeerURLs)+len(c.InitialAdvertisePeerURLs) > 0 {
 		return ""
