@@ -13,7 +13,7 @@
 // Invariant: a write is sent again only if the leader or the Raft log has said that it was
 // not applied. If the answer is lost, package ticket asks the log. If the log cannot tell,
 // as after a snapshot, the client is told that the outcome is unknown. A leader that is too old
-// for tickets gets no writes.
+// for tickets gets no write that could be sent again.
 package forward
 
 import (

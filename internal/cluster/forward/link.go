@@ -124,7 +124,6 @@ type link struct {
 	wake          chan struct{} // 1 buffered: there is something to send
 	hasAnswers    chan struct{} // 1 buffered: answered is not empty
 	ended         chan struct{} // closed when nobody waits for this leader any more
-	accepted      chan struct{} // closed by run once the leader has said that it accepts tickets
 	warned        bool          // belongs to run: see warn
 	loggedOlder   sync.Once
 
@@ -136,13 +135,6 @@ type link struct {
 	answered        []*call          // mu; calls whose results this node does not show yet
 	closed          bool             // mu; another node leads: the link takes no more calls
 	expiryScheduled bool             // mu; expireCalls will be called
-	attempt         *attempt         // mu; the stream that is open, or is opened next
-}
-
-// attempt is one stream of a link.
-type attempt struct {
-	ended chan struct{}
-	err   error // set before ended is closed
 }
 
 // call is a request for the leader.
@@ -175,7 +167,6 @@ func (c *call) failure(err error) error {
 func newLink(n *Node, leader Leader) *link {
 	return &link{
 		node: n, leader: connOf(leader), open: make(map[uint64]*call),
-		accepted: make(chan struct{}), attempt: &attempt{ended: make(chan struct{})},
 		recheckLeader: make(chan struct{}, 1), wake: make(chan struct{}, 1), hasAnswers: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 }
@@ -200,7 +191,7 @@ func (l *link) run(ctx context.Context) {
 	for carrying.Err() == nil {
 		err := l.runStream(carrying)
 		l.warn(err)
-		l.endAttempt(err)
+		l.failInFlight(err)
 		select { // gRPC pauses between connections; this pause is for a leader that refuses the stream
 		case <-time.After(retryInterval):
 		case <-carrying.Done():
@@ -227,7 +218,7 @@ func (l *link) warn(err error) {
 // logOlder logs errOlderLeader, once for each leader and term.
 func (l *link) logOlder() {
 	l.loggedOlder.Do(func() {
-		l.node.cfg.Logger.Errorf("the leader is an older keelson and must be upgraded: this node passes no writes on to member %x", l.leader.id)
+		l.node.cfg.Logger.Errorf("the leader is an older keelson and must be upgraded: this node passes no writes of keys on to member %x", l.leader.id)
 	})
 }
 
@@ -364,9 +355,9 @@ func (l *link) expireCalls() {
 	}
 }
 
-// endAttempt fails the calls that were sent but not answered before their stream ended with err. The
+// failInFlight fails the calls that were sent but not answered before their stream ended with err. The
 // others wait for the next stream, unless the leader is too old.
-func (l *link) endAttempt(err error) {
+func (l *link) failInFlight(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.canceled = nil
@@ -378,27 +369,6 @@ func (l *link) endAttempt(err error) {
 	if errors.Is(err, errOlderLeader) {
 		l.failQueued(err)
 	}
-	l.attempt.err = err
-	close(l.attempt.ended)
-	l.attempt = &attempt{ended: make(chan struct{})}
-}
-
-// awaitAccepted returns nil once the leader has said that it accepts tickets. The error is errOlderLeader or ErrGRPCNoLeader.
-func (l *link) awaitAccepted(ctx context.Context) error {
-	l.mu.Lock()
-	current := l.attempt
-	l.mu.Unlock()
-	select {
-	case <-l.accepted:
-		return nil
-	case <-current.ended:
-		if errors.Is(current.err, errOlderLeader) {
-			return errOlderLeader
-		}
-	case <-l.ended:
-	case <-ctx.Done():
-	}
-	return rpctypes.ErrGRPCNoLeader
 }
 
 // runStream sends and receives on one stream until that ends.
@@ -416,11 +386,6 @@ func (l *link) runStream(ctx context.Context) error {
 	}
 	if len(header.Get(ticketsKey)) == 0 {
 		return errOlderLeader
-	}
-	select {
-	case <-l.accepted:
-	default:
-		close(l.accepted)
 	}
 	var sending sync.WaitGroup
 	defer sending.Wait()

@@ -119,9 +119,8 @@ func (f *follower) revoke(ctx context.Context, r Request) <-chan error {
 func TestOlderLeaderIsRefused(t *testing.T) {
 	const want = "the leader is an older keelson and must be upgraded"
 	for name, write := range map[string]func(context.Context, *follower) error{
-		"in a frame":              func(ctx context.Context, f *follower) error { return (<-f.put(ctx, "a")).err },
-		"a call with a ticket":    func(ctx context.Context, f *follower) error { return <-f.revoke(ctx, Request{Once: true}) },
-		"a call without a ticket": func(ctx context.Context, f *follower) error { return <-f.revoke(ctx, Request{}) },
+		"in a frame":           func(ctx context.Context, f *follower) error { return (<-f.put(ctx, "a")).err },
+		"a call with a ticket": func(ctx context.Context, f *follower) error { return <-f.revoke(ctx, Request{Once: true}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			old, next := startLeader(t, 8), startLeader(t, 9)

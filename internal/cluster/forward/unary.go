@@ -63,9 +63,6 @@ func (l *link) invoke(ctx context.Context, r *Request, t ticket.Ticket) error {
 	if r.ReadOnly {
 		return l.invokeUntil(ctx, l.ended, r.Method, r)
 	}
-	if err := l.awaitAccepted(ctx); err != nil {
-		return err
-	}
 	// Only the leader can answer a change of members or users, and it still does so after it was replaced.
 	return l.invokeUntil(ctx, nil, r.Method, r)
 }
