@@ -138,6 +138,6 @@ func (n localNode) Publish(ctx context.Context, member []byte) error {
 func formatID(id uint64) string { return strconv.FormatUint(id, 16) }
 
 // Probe implements Transport.
-func (p *Peers) Probe(ctx context.Context, probe slowleader.Probe) (*slowleader.Report, error) {
-	return raftpeer.Probe(ctx, p.transport, probe)
+func (ps *Peers) Probe(ctx context.Context, probe slowleader.Probe) (*slowleader.Report, error) {
+	return raftpeer.Probe(ctx, ps.transport, probe)
 }

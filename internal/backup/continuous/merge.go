@@ -89,9 +89,11 @@ func (k *keeper) inspect(ctx context.Context, b *Backup, o logObject, id string,
 	}
 	frames, err := b.frames(ctx, o.name)
 	switch {
-	case err != nil && !errors.Is(err, errDamaged):
+	case errors.Is(err, errDamaged):
+		return inspected{damaged: true}, nil
+	case err != nil:
 		return inspected{}, err
-	case err != nil || len(frames) != 1 || frames[0].ID != id || frames[0].After.Position+1 != o.first:
+	case len(frames) != 1 || frames[0].ID != id || frames[0].After.Position+1 != o.first:
 		return inspected{damaged: true}, nil
 	case o.size >= smallBytes:
 		k.large.Store(o, frames[0].End.Position)

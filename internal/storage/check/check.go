@@ -36,9 +36,10 @@ const (
 	KindCompact  Kind = "compaction"
 	KindAuth     Kind = "auth" // users and roles
 
-	// Only in a shared database, whose failover can take back the deletions of a compaction.
-	KindLeftover Kind = "leftover" // a record that a later compacted one has replaced
-	KindReturned Kind = "returned" // a deleted key that is live again
+	// KindLeftover is a record that a later compacted one has replaced. A shared database's failover can take back its deletion.
+	KindLeftover Kind = "leftover"
+	// KindReturned is a deleted key that is live again for that reason.
+	KindReturned Kind = "returned"
 )
 
 // Finding is one piece of damage.

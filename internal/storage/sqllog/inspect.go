@@ -3,6 +3,7 @@ package sqllog
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -248,6 +249,14 @@ func (in *Inspector) Rows(ctx context.Context, from int64, limit int, fn func(*c
 // Damage reports whether err says that the database cannot read its stored data.
 func (in *Inspector) Damage(err error) bool {
 	return err != nil && in.log.Errors.Class(err).Damage || errors.Is(err, eventlog.ErrCorrupt)
+}
+
+// IfTransient returns err if a later query may succeed. Otherwise Load reports the cause, and can name it better.
+func (in *Inspector) IfTransient(err error) error {
+	if errors.Is(err, sql.ErrNoRows) || !in.log.Errors.Class(err).Transient {
+		return nil
+	}
+	return in.log.Errors.Wrap(err)
 }
 
 // Load implements Snapshot.

@@ -33,12 +33,14 @@ var errStillRunning = errors.New("the database does not show how far it has sync
 func (in *Inspector) keepDurable(ctx context.Context) error {
 	var newest int64
 	var noBinlog bool
-	if sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&newest, &noBinlog) != nil { // Load reports damage
-		return nil
+	if err := sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&newest, &noBinlog); err != nil {
+		return in.inspector.IfTransient(err)
 	}
 	// This is conn.showsEarly for a reader's connection, which has not read the settings.
-	if !noBinlog && sqllog.Ask(ctx, in.inspector, showSemiSync).Scan(new(string), new(string)) != nil {
-		return nil
+	if !noBinlog {
+		if err := sqllog.Ask(ctx, in.inspector, showSemiSync).Scan(new(string), new(string)); err != nil {
+			return in.inspector.IfTransient(err)
+		}
 	}
 	return in.KeepDurable(ctx, newest, func(ctx context.Context) (sqllog.Witness, error) {
 		c, err := in.log.begin(ctx)

@@ -35,8 +35,11 @@ const (
 func (in *Inspector) keepDurable(ctx context.Context) error {
 	var through, shown int64
 	var replicated, unmarked bool
-	if in.distributed || sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&through, &replicated) != nil { // Load reports damage
+	if in.distributed {
 		return nil
+	}
+	if err := sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&through, &replicated); err != nil {
+		return in.inspector.IfTransient(err)
 	}
 	if sqllog.Ask(ctx, in.inspector, selectUnmarked).Scan(&unmarked) == nil && unmarked && !replicated {
 		return nil // every append has waited for the disk before it became visible
