@@ -2,13 +2,11 @@ package controlplanes
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
-	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
 // TestFullEtcd leaves a tuned etcd that current keys have filled, so that no compaction could help.
@@ -73,10 +71,8 @@ func (r *rig) tuneEtcd(flags ...string) {
 	r.awaitAPIs()
 }
 
-// rollBackKeelson follows docs/upgrading.md to the previous release, and then reinstalls this one.
+// rollBackKeelson runs the previous release with the generated settings, and then reinstalls this one.
 func (n *node) rollBackKeelson() {
-	commands, _ := docspage.Commands(docspage.Read(n.t, "docs/upgrading.md"))
-	n.run(commands[slices.IndexFunc(commands, func(c string) bool { return strings.HasPrefix(c, "settings=") })])
 	n.host("install " + harness.PreviousBinary(n.t) + " bin/earlier")
 	n.run("cd " + n.dir + "/bin; systemctl stop keelson; mount --bind earlier keelson; systemctl start keelson")
 	n.run("etcdctl --endpoints=unix:///run/keelson/keelson.sock --command-timeout=1m put /earlier yes")

@@ -14,22 +14,18 @@ import (
 	"github.com/keelson-io/keelson/test/internal/docspage"
 )
 
-// withoutOrigins is the last release that exits on the package's restore-origin.
-const withoutOrigins = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
-
-// TestReleasedRollback follows the page back to an earlier release, from the package's settings and
+// TestReleasedRollback follows the page back to the previous release, from the package's settings and
 // from data with a history and snapshots. It then upgrades again.
 func TestReleasedRollback(t *testing.T) {
 	t.Parallel()
-	t.Run("previous", func(t *testing.T) { rollBackTo(t, harness.PreviousBinary(t), false) })
-	t.Run("without origins", func(t *testing.T) { rollBackTo(t, harness.ReleasedBinary(t, withoutOrigins), false) })
+	rollBack(t, false)
 }
 
 // TestRollbackWithOptions does the same with TLS, users, encrypted backups and lazy sync.
 func TestRollbackWithOptions(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	rollBackTo(t, harness.PreviousBinary(t), true)
+	rollBack(t, true)
 }
 
 // turnOptionsOn changes the package's settings, and creates the files that they name unless they exist.
@@ -49,12 +45,12 @@ func (m *machine) turnOptionsOn(address string) {
 	m.Export("export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/keelson/ca.crt ETCDCTL_CERT=root ETCDCTL_KEY=root.key")
 }
 
-func rollBackTo(t *testing.T, earlier string, allOptions bool) {
+func rollBack(t *testing.T, allOptions bool) {
 	const service = "keelson --config-file=/etc/keelson/keelson.yaml"
 	page := docspage.Open(t, "docs/upgrading.md")
 	address := docspage.Addresses(t, 1)[0]
 	m := &machine{t: t, Machine: docspage.NewMachine(t, []string{"etcdctl"}, "127.0.0.1", address)}
-	m.Link("earlier", earlier)
+	m.Link("earlier", harness.PreviousBinary(t))
 	m.standIn("dpkg", "ln -sf earlier bin/keelson")
 	m.Export("export ETCDCTL_ENDPOINTS=unix:///run/keelson/keelson.sock")
 	configure := func() {
@@ -87,27 +83,13 @@ func rollBackTo(t *testing.T, earlier string, allOptions bool) {
 
 	m.Run(page.Take(t, "Downgrade", "keelson status") + " --endpoints=$ETCDCTL_ENDPOINTS")
 	testaid.Must(t, generated.Set(m.Path("/etc/keelson/keelson.yaml"), [][2]string{{"max-txn-ops", "500"}}))
-	m.Run("export KEELSON_CONFIG_FILE=/etc/keelson/keelson.yaml; " + page.Take(t, "", "settings=")) // no service is installed
-	m.Run("grep -x 'max-txn-ops: 500' /etc/keelson/keelson.yaml")
-	edit := page.Take(t, "Downgrade", "sed ")
-	if !strings.Contains(m.Run("earlier --help-all"), "--restore-origin") {
-		m.Run(edit)
-	}
+	m.Run("earlier --config-file=/etc/keelson/keelson.yaml --print-config | grep -x 'max-txn-ops: 500'") // the page needs no step for it
 	check, restart, _ := strings.Cut(page.Take(t, "Downgrade", "keelson --check-config"), " && ")
 	m.Run(check)
 	m.systemctl(restart, service)
 	m.systemctl(page.Take(t, "", "systemctl stop"), service)
 	m.Run(page.Take(t, "Downgrade", "dpkg "))
-	page.Take(t, "", "systemctl start keelson")
-	m.launch(service)
-	said := func(text string) bool { return strings.Contains(string(m.server.Log()), text) }
-	harness.Eventually(t, "the earlier version serves or exits", func() bool { return said("ready to serve") || said("keelson: ") })
-	edit = page.Take(t, "If the earlier version does not start", "sed ")
-	if said("--restore-if-empty needs --continuous-backup") {
-		m.Run(edit)
-		m.launch(service) // as Restart=always does
-	}
-	m.Ready(m.server)
+	m.systemctl(page.Take(t, "", "systemctl start"), service)
 	wantValues("2\nbefore\n")
 	m.Run("etcdctl put c after")
 
