@@ -9,6 +9,17 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
+// TestReleasedNodeRecord reads the record of a present member, as build b2bc661c has written it.
+func TestReleasedNodeRecord(t *testing.T) {
+	stored := newMemory()
+	stored.put(".keelson/nodes/25ff55618140098c", `{"node":"n0"}`)
+	links, err := Read(t.Context(), stored.txn)
+	testaid.Must(t, err)
+	if l := links[0x25ff55618140098c]; l.Node != "n0" || !l.Removed.IsZero() {
+		t.Errorf("got %v", links)
+	}
+}
+
 // TestReleasedLinks pins the records of a removed and of a returned member, as release 0a3d92f3 writes them.
 func TestReleasedLinks(t *testing.T) {
 	stored := map[string]string{
