@@ -103,7 +103,6 @@ var foreign = map[string]string{
 	"no-password":             "etcdctl",
 	"no-block":                "systemctl",
 	"control-plane":           "kubeadm",
-	"patches":                 "kubeadm",
 	"tracing-config-file":     "kube-apiserver",
 	"user":                    "docker",
 }
