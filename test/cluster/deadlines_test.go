@@ -93,53 +93,44 @@ func TestLeasesWithWitness(t *testing.T) {
 	renewed.Left(survivor.client, "the failover")
 }
 
-// TestLeasesBesideReleasedNode: an older leader renews a lease that a checkpoint lists, and hands over at once.
+// TestLeasesBesideReleasedNode: a leader of the previous release renews a lease that a checkpoint lists, and hands over at once.
 func TestLeasesBesideReleasedNode(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	for _, release := range []string{withSeats, withStandbys} {
-		t.Run(release[:8], func(t *testing.T) {
-			t.Parallel()
-			programs := []string{harness.ReleasedBinary(t, release), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
-			c := startClusterOf(t, 3, func(i int) string { return programs[i] })
-			lead := func(x *node) {
-				faults.Retry(t, x.name+" leads", func(ctx context.Context) error {
-					_, err := c.leader().client.MoveLeader(ctx, x.MemberID())
-					return err
-				})
-			}
-			lead(c.nodes[1])
-			l := faults.NewLongLease(t, c.nodes[1].client)
-			faults.Age(t, c.nodes[1].client)
-			lead(c.nodes[2])
-			l.KeptItsTime(c.nodes[0].client, "a new leader")
-			lead(c.nodes[0])
-			l.Renew(c.nodes[1].client)
-			lead(c.nodes[2])
-			l.Left(c.nodes[2].client, "a leader of an older release")
-			c.sameData(c.nodes...)
+	programs := []string{harness.PreviousBinary(t), harness.KeelsonBinary(t), harness.KeelsonBinary(t)}
+	c := startClusterOf(t, 3, func(i int) string { return programs[i] })
+	lead := func(x *node) {
+		faults.Retry(t, x.name+" leads", func(ctx context.Context) error {
+			_, err := c.leader().client.MoveLeader(ctx, x.MemberID())
+			return err
 		})
 	}
+	lead(c.nodes[1])
+	l := faults.NewLongLease(t, c.nodes[1].client)
+	faults.Age(t, c.nodes[1].client)
+	lead(c.nodes[2])
+	l.KeptItsTime(c.nodes[0].client, "a new leader")
+	lead(c.nodes[0])
+	l.Renew(c.nodes[1].client)
+	lead(c.nodes[2])
+	l.Left(c.nodes[2].client, "a leader of the previous release")
+	c.sameData(c.nodes...)
 }
 
-// TestLeasesAcrossReleases: a restart renews no lease, a release finds a log with checkpoints intact even if it does not know
-// them, and its renewals count after the next upgrade.
+// TestLeasesAcrossReleases: a restart renews no lease, the previous release finds a log with checkpoints intact,
+// and its renewals count after the next upgrade.
 func TestLeasesAcrossReleases(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	for name, datastore := range datastores {
-		t.Run(name+"/latest", func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testLeasesAcross(t, harness.PreviousBinary(t), datastore(t))
-		})
-		t.Run(name+"/without checkpoints", func(t *testing.T) {
-			t.Parallel()
-			testLeasesAcross(t, harness.ReleasedBinary(t, withStandbys), datastore(t))
+			testLeasesAcross(t, datastore(t))
 		})
 	}
 }
 
-func testLeasesAcross(t *testing.T, release, url string) {
+func testLeasesAcross(t *testing.T, url string) {
 	current, backup := harness.KeelsonBinary(t), harness.TempDir(t)
 	s := harness.StartProgram(t, harness.Keelson, current, "--datastore", url, "--continuous-backup="+backup)
 	c := faults.NewClient(t, s.Endpoint)
@@ -157,11 +148,11 @@ func testLeasesAcross(t *testing.T, release, url string) {
 	l.KeptItsTime(c, "a restart")
 	testaid.Must(t, s.Stop())
 
-	s.Program = release
+	s.Program = harness.PreviousBinary(t)
 	runProgram(t, s, "check", "--datastore="+url, "--data-dir="+s.Dir+"/data")
 	runProgram(t, s, "get", "/aged", "--from="+backup)
 	restart(s.Program)
 	l.Renew(c)
 	restart(current)
-	l.Left(c, "an older release")
+	l.Left(c, "the previous release")
 }

@@ -102,12 +102,12 @@ func TestFailoverIsOnlyAPause(t *testing.T) {
 	}
 }
 
-// TestFailoverBesideReleasedNode: a node of a release without receipts takes them into its log, and may pass them on
+// TestFailoverBesideReleasedNode: a node of the previous release takes receipts into its log, and may pass them on
 // as the next leader.
 func TestFailoverBesideReleasedNode(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, disks := startFailoverCluster(t, "", harness.KeelsonBinary(t), harness.KeelsonBinary(t), harness.ReleasedBinary(t, withSeats))
+	c, disks := startFailoverCluster(t, "", harness.KeelsonBinary(t), harness.KeelsonBinary(t), harness.PreviousBinary(t))
 	leader := c.nodes[0]
 	for _, f := range failovers {
 		c.makeLeader(leader)

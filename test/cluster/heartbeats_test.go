@@ -11,12 +11,12 @@ import (
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
-// TestSharedHeartbeats: servers on one database count each Event once. The earlier release expects
-// to find those of another prefix in the history, and must not see a gap.
+// TestSharedHeartbeats: servers on one database count each Event once. Those of another prefix
+// cause no gap, even on a server of the previous release.
 func TestSharedHeartbeats(t *testing.T) {
 	t.Parallel()
 	current := harness.KeelsonBinary(t)
-	for prefix, third := range map[string]string{"/registry": current, "/tenant": harness.ReleasedBinary(t, withoutPurge)} {
+	for prefix, third := range map[string]string{"/registry": current, "/tenant": harness.PreviousBinary(t)} {
 		url := datastores["PostgreSQL"](t)
 		var servers []*harness.Server
 		for i, program := range []string{current, current, third} {

@@ -337,9 +337,9 @@ func TestReleasedNodesShareHistory(t *testing.T) {
 		m.start(x)
 	}
 	m.awaitStatus(fresh, "part of the history", false)
-	m.stop(fresh)
-	fresh.program = harness.ReleasedBinary(t, withoutPurge) // the only release that reads the copy, and relays nothing
-	m.start(fresh)
+	for _, x := range m.servers[:2] { // only the copy is left
+		m.replace(x)
+	}
 	m.check(fresh)
 }
 

@@ -208,15 +208,12 @@ func (x *node) relays(t *testing.T) bool {
 	return strings.Contains(metrics, "\nkeelson_relaying 1")
 }
 
-// withReports is the first release whose leader reports its progress. Without that, a node cannot tell its own stall from the cluster's.
-const withReports = withSeats
-
 // TestHungNodeBesideReleasedLeader: the leader needs nothing else to answer for a node.
 func TestHungNodeBesideReleasedLeader(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	disk := faultdisk.New(t, harness.KeelsonBinary(t))
-	released := harness.ReleasedBinary(t, withReports)
+	released := harness.PreviousBinary(t)
 	programs := []string{disk.Program, released, released}
 	c := onDisks{startClusterOf(t, 3, func(i int) string { return programs[i] }), []*faultdisk.Disk{disk}}
 	c.makeLeader(c.nodes[1])

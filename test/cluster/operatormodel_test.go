@@ -19,7 +19,7 @@ import (
 // backup and a heartbeat. Each incident checks that its real problems stop the heartbeat, and follows their advice.
 // Afterwards the site must be quiet, have exactly the model's keys and revision, and serve no purged value.
 //
-// internal/simulation has these incidents for SQLite and Raft, so those only get the downgrades, which need old releases.
+// internal/simulation has these incidents for SQLite and Raft, so those only get the downgrade, which needs the previous release.
 func TestHistoryModelInOperation(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
@@ -27,10 +27,7 @@ func TestHistoryModelInOperation(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			o := operate(newHistoryModel(t, kind))
-			incidents := map[string]func(){
-				"downgrade":     func() { o.downgrade(harness.PreviousBinary(t)) },
-				"far downgrade": func() { o.downgrade(harness.ReleasedBinary(t, withoutPurge)) },
-			}
+			incidents := map[string]func(){"downgrade": o.downgrade}
 			if o.database != nil {
 				maps.Copy(incidents, map[string]func(){
 					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },
@@ -114,14 +111,14 @@ func (o *operated) startInOutage() {
 }
 
 // downgrade follows the manual. Its restart ends before the bucket has answered.
-func (o *operated) downgrade(earlier string) {
+func (o *operated) downgrade() {
 	o.stop(o.servers...)
 	o.offline.Store(true)
 	o.start(o.servers...)
 	o.work()
 	o.stop(o.servers...)
 	o.offline.Store(false)
-	o.install(earlier)
+	o.install(harness.PreviousBinary(o.t))
 	o.start(o.servers...)
 	o.work()
 	o.awaitBackups()

@@ -20,9 +20,6 @@ import (
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
-// withoutPurge is the last release that ignores purges.
-const withoutPurge = "0fae28b17a9a5dec47be74dac7148c0d23267216"
-
 // leak has the past values of /secret. They are random, so compression leaves them recognizable.
 type leak struct {
 	values    [][]byte
@@ -103,17 +100,15 @@ func says(t *testing.T, code int, line string, texts ...string) {
 	}
 }
 
-// TestPurgeBesideRelease purges what the earlier release has stored. That release masks nothing, so its
-// answers show what the history really holds.
+// TestPurgeBesideRelease purges what the previous release has stored. Afterwards neither version serves the values.
 func TestPurgeBesideRelease(t *testing.T) {
 	t.Parallel()
 	for name, operator := range map[string]string{"SQLite": "~operator", "PostgreSQL": "VACUUM FULL", "MariaDB": "ALGORITHM=COPY"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			released, url := harness.ReleasedBinary(t, withoutPurge), datastores[name](t)
+			released, url := harness.PreviousBinary(t), datastores[name](t)
 			old := harness.StartProgram(t, harness.Keelson, released, "--name=old", "--datastore", url, "--history-retention=1h")
 			l := writeLeak(t, faults.NewClient(t, old.Endpoint))
-			says(t, 1, "purge /secret --yes --from="+old.Endpoint, "this server cannot purge")
 			s := old
 			if name == "SQLite" {
 				s.Program = harness.KeelsonBinary(t)
@@ -135,11 +130,11 @@ func TestPurgeBesideRelease(t *testing.T) {
 	}
 }
 
-// TestPurgeInCluster has a leader of the earlier release, and a node that is down.
+// TestPurgeInCluster has a leader of the previous release, and a node that is down.
 func TestPurgeInCluster(t *testing.T) {
 	t.Parallel()
 	const history = "KEELSON_HISTORY_RETENTION=1h"
-	released, current := wrap(t, history, harness.ReleasedBinary(t, withoutPurge)), wrap(t, history, harness.KeelsonBinary(t))
+	released, current := wrap(t, history, harness.PreviousBinary(t)), wrap(t, history, harness.KeelsonBinary(t))
 	c := startClusterOf(t, 3, func(int) string { return released })
 	old := c.leader()
 	up, down := c.others(old)[0], c.others(old)[1]
@@ -151,7 +146,7 @@ func TestPurgeInCluster(t *testing.T) {
 		t.Fatalf("before the purge, the values are only in:\n%s", found)
 	}
 	c.serve("the kill", old, up)
-	says(t, 0, "purge /secret --yes --from="+up.Endpoint, down.name+" is not serving", old.name+" runs an earlier release", "Purged on the other servers.")
+	says(t, 0, "purge /secret --yes --from="+up.Endpoint, down.name+" is not serving", "Purged on the other servers.")
 	l.gone(t, up.Server)
 
 	down.Restart()

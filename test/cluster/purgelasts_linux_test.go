@@ -78,7 +78,7 @@ func TestPurgeSurvivesRollback(t *testing.T) {
 	for _, kind := range []string{"SQLite", threeNodes, "PostgreSQL", "MariaDB"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			s, released, checkout := newSite(t, kind), harness.ReleasedBinary(t, withPurge), harness.KeelsonBinary(t)
+			s, released, checkout := newSite(t, kind), harness.PreviousBinary(t), harness.KeelsonBinary(t)
 			for _, x := range s.servers {
 				x.program, x.flags = released, append(x.flags, "--snapshot-schedule=@yearly", "--snapshot-dir="+t.TempDir())
 			}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,16 +18,13 @@ import (
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
-// withLazySync is the first release with --lazy-sync and shared protection settings.
-const withLazySync = "44e60f4a779d2cf558b5b67dfb94c13cecda1ce5"
-
-// TestReleasedLazySync opens what that release leaves after kill -9: a marker, and a spill in shared memory.
+// TestReleasedLazySync opens what the previous release leaves after kill -9: a marker, and a spill in shared memory.
 func TestReleasedLazySync(t *testing.T) {
 	t.Parallel()
 	const lease = "/registry/leases/kube-system/scheduler"
 	for name, powerCut := range map[string]bool{"kill": false, "power cut": true} {
 		t.Run(name, func(t *testing.T) {
-			s := harness.StartProgram(t, harness.Keelson, harness.ReleasedBinary(t, withLazySync), "--datastore", "sqlite", "--lazy-sync=10m")
+			s := harness.StartProgram(t, harness.Keelson, harness.PreviousBinary(t), "--datastore", "sqlite", "--lazy-sync=10m")
 			c := faults.NewClient(t, s.Endpoint)
 			last := etcdtest.PutSome(t, c, "/registry/configmaps/default/a", lease)
 			s.Kill()
@@ -58,44 +54,38 @@ func TestReleasedLazySync(t *testing.T) {
 	}
 }
 
-// TestReleasedProtection: a server learns which settings that release has recorded for the data.
+// TestReleasedProtection: a server learns which settings the previous release has recorded for the data.
 func TestReleasedProtection(t *testing.T) {
 	t.Parallel()
-	released := harness.ReleasedBinary(t, withLazySync)
-	warns := func(t *testing.T, s *harness.Server) {
-		harness.Eventually(t, "the server misses the schedule", func() bool {
-			_, metrics, _ := s.Get(t.Context(), "/metrics")
-			return strings.Contains(metrics, `keelson_protection_missing{setting="snapshot-schedule"} 1`)
-		})
-	}
+	released := harness.PreviousBinary(t)
 	for _, name := range []string{"PostgreSQL", "MariaDB"} {
 		t.Run(name, func(t *testing.T) {
 			url := datastores[name](t)
 			protected := harness.StartProgram(t, harness.Keelson, released, "--name=a", "--datastore", url, "--snapshot-schedule=@daily", "--snapshot-dir="+harness.TempDir(t))
 			s := harness.StartProgram(t, harness.Keelson, released, "--name=b", "--datastore", url)
-			warns(t, s)
+			awaitMissingSchedule(t, s)
 			protected.Kill()
 			s.Program = harness.KeelsonBinary(t)
 			s.Restart()
-			warns(t, s)
+			awaitMissingSchedule(t, s)
 		})
 	}
 	t.Run("cluster", func(t *testing.T) {
 		programs := []string{wrap(t, "KEELSON_SNAPSHOT_SCHEDULE=@daily", released), released, released}
 		c := startClusterOf(t, 3, func(i int) string { return programs[i] })
 		s := c.nodes[1].Server
-		warns(t, s)
+		awaitMissingSchedule(t, s)
 		c.nodes[0].Kill()
 		s.Program = harness.KeelsonBinary(t)
 		s.Restart()
-		warns(t, s)
+		awaitMissingSchedule(t, s)
 	})
 }
 
-// TestReleasedSnapshots: that release records no origin. Each version restores the other's snapshots at startup.
+// TestReleasedSnapshots: each version restores the other's snapshots at startup.
 func TestReleasedSnapshots(t *testing.T) {
 	t.Parallel()
-	released, dir := harness.ReleasedBinary(t, withLazySync), harness.TempDir(t)
+	released, dir := harness.PreviousBinary(t), harness.TempDir(t)
 	current := wrap(t, "KEELSON_RESTORE_ORIGIN=own", harness.KeelsonBinary(t))
 	s := harness.StartProgram(t, harness.Keelson, released, "--datastore", "sqlite", "--snapshot-schedule=@every 1s", "--snapshot-dir="+dir, "--restore-if-empty")
 	c := faults.NewClient(t, s.Endpoint)
@@ -115,9 +105,6 @@ func TestReleasedSnapshots(t *testing.T) {
 	}
 }
 
-// withPurge is the first release with purges, gaps in the history, and baselines for detecting rollbacks.
-const withPurge = "e7c2cb471f8003a253d77722e156ca98dcf62de3"
-
 // runProgram runs a command of the server's current version.
 func runProgram(t *testing.T, s *harness.Server, args ...string) {
 	t.Helper()
@@ -126,7 +113,7 @@ func runProgram(t *testing.T, s *harness.Server, args ...string) {
 	}
 }
 
-// TestReleasedPurgeAndGap opens a history that this release has purged, and then continued across a restore.
+// TestReleasedPurgeAndGap opens a history that the previous release has purged, and then continued across a restore.
 // The checkout's restore of a snapshot with the purged value shows that it still understands the purge record.
 func TestReleasedPurgeAndGap(t *testing.T) {
 	tier.Full(t)
@@ -134,7 +121,7 @@ func TestReleasedPurgeAndGap(t *testing.T) {
 	for name, datastore := range datastores {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			released, url, dir := harness.ReleasedBinary(t, withPurge), datastore(t), harness.TempDir(t)
+			released, url, dir := harness.PreviousBinary(t), datastore(t), harness.TempDir(t)
 			s := harness.StartProgram(t, harness.Keelson, released, "--datastore", url, "--history-retention=1h")
 			c, from := faults.NewClient(t, s.Endpoint), "--from="+s.Endpoint
 			restore := func(file string) {
@@ -165,14 +152,14 @@ func TestReleasedPurgeAndGap(t *testing.T) {
 	}
 }
 
-// TestReleasedBaseline: this release starts on old data while its snapshots are unreadable, and writes beyond
+// TestReleasedBaseline: the previous release starts on old data while its snapshots are unreadable, and writes beyond
 // their revision. Only the baseline that it has stored tells the checkout of the rollback.
 func TestReleasedBaseline(t *testing.T) {
 	t.Parallel()
 	dir := harness.TempDir(t)
 	snapshots := dir + "/snapshots"
 	testaid.Must(t, os.Mkdir(snapshots, 0o700))
-	s := harness.StartProgram(t, harness.Keelson, harness.ReleasedBinary(t, withPurge),
+	s := harness.StartProgram(t, harness.Keelson, harness.PreviousBinary(t),
 		"--datastore", "sqlite", "--snapshot-schedule=@every 1s", "--snapshot-dir="+snapshots)
 	c, data := faults.NewClient(t, s.Endpoint), s.Dir+"/data"
 	saveAndStop := func() {

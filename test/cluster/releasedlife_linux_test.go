@@ -3,19 +3,14 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
-
-// withStandbys is the first release with standbys, returning nodes, receipts, and lease deadlines that outlast a lessor.
-const withStandbys = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c" // not in the gate
 
 func (c *cluster) awaitVoters(voters, members int) {
 	c.t.Helper()
@@ -51,11 +46,11 @@ func upgradeAll(t *testing.T, all []*joiner) {
 	}
 }
 
-// TestReleasedStandbys opens Raft logs in which this release has taken two votes away, and left the receipts of forwarded writes.
+// TestReleasedStandbys opens Raft logs in which the previous release has taken two votes away, and left the receipts of forwarded writes.
 func TestReleasedStandbys(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t, withStandbys)
+	c, all := startReleasedJoiners(t)
 	c.registerNodes()
 	c.deleteNode(all[1].name)
 	c.deleteNode(all[2].name)
@@ -74,60 +69,11 @@ func TestReleasedStandbys(t *testing.T) {
 	c.awaitVoters(3, 3)
 }
 
-// TestBackAfterStandbys: a release without standbys opens the data once all members have their votes again. Both the checkout
-// and the last release may have taken the votes.
-func TestBackAfterStandbys(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	for _, upgradesFirst := range []bool{true, false} {
-		c, all := startReleasedJoiners(t, withStandbys)
-		if upgradesFirst {
-			upgradeAll(t, all)
-		}
-		c.registerNodes()
-		c.deleteNode(all[1].name)
-		c.deleteNode(all[2].name)
-		c.awaitVoters(1, 3)
-		c.registerNodes()
-		c.awaitVoters(3, 3)
-		c.serve("the votes' return", c.nodes...)
-		if !upgradesFirst {
-			upgradeAll(t, all)
-		}
-		for _, j := range all {
-			testaid.Must(t, j.Stop())
-			j.Program = harness.ReleasedBinary(t, withSeats)
-			j.launch()
-			j.says(saysReady)
-		}
-		c.serve("the downgrade", c.nodes...)
-	}
-}
-
-// TestReplacedUnderReleasedLeader: the checkout stays out of a complete cluster, although this release would let it in.
-func TestReplacedUnderReleasedLeader(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	c, all := startReleasedJoiners(t, withStandbys)
-	c.registerNodes()
-	removed := all[2]
-	removed.Kill()
-	c.deleteNode(removed.name)
-	c.awaitVoters(2, 2)
-	for _, j := range all {
-		j.args[slices.Index(j.args, "--cluster-size")+1] = "2"
-	}
-	removed.Program = harness.KeelsonBinary(t)
-	removed.launch()
-	removed.says("this node stays out")
-	c.awaitVoters(2, 2)
-}
-
-// TestReleasedReturn: this release removes a member for its deleted Node. By that record, the checkout lets it join again.
+// TestReleasedReturn: the previous release removes a member for its deleted Node. By that record, the checkout lets it join again.
 func TestReleasedReturn(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t, withStandbys)
+	c, all := startReleasedJoiners(t)
 	c.registerNodes()
 	removed := all[2]
 	removed.Kill()

@@ -18,13 +18,10 @@ import (
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
-// withSeats is the first release with seats, Node records and purge ledgers.
-const withSeats = "b2bc661cb7d2492de7a97ca57c5222ed7dfe7477" // not in the gate
-
-func startReleasedJoiners(t *testing.T, release string) (*cluster, []*joiner) {
+func startReleasedJoiners(t *testing.T) (*cluster, []*joiner) {
 	c, all := newJoiners(t, 3)
 	for _, j := range all {
-		j.Program = harness.ReleasedBinary(t, release)
+		j.Program = harness.PreviousBinary(t)
 		j.launch()
 	}
 	c.formed(all)
@@ -49,11 +46,11 @@ func (c *cluster) deleteNode(name string) {
 	})
 }
 
-// TestReleasedSeat: only the seat that this release has stored tells the checkout that a node at a new address is no copy.
+// TestReleasedSeat: only the seat that the previous release has stored tells the checkout that a node at a new address is no copy.
 func TestReleasedSeat(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t, withSeats)
+	c, all := startReleasedJoiners(t)
 	moved := all[2]
 	harness.Eventually(t, "the seat names the other members", func() bool {
 		seat, _ := os.ReadFile(filepath.Join(moved.Dir, "data", "seat")) // it may not be there yet
@@ -71,11 +68,11 @@ func TestReleasedSeat(t *testing.T) {
 	c.serve("the move", c.nodes...)
 }
 
-// TestReleasedNodeRecords: the checkout never sees a deleted Node, and learns from this release's record whose it was.
+// TestReleasedNodeRecords: the checkout never sees a deleted Node, and learns from the previous release's record whose it was.
 func TestReleasedNodeRecords(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, all := startReleasedJoiners(t, withSeats)
+	c, all := startReleasedJoiners(t)
 	gone := c.nodes[2].name
 	c.registerNodes()
 	c.deleteNode(gone)
@@ -90,7 +87,7 @@ func TestReleasedNodeRecords(t *testing.T) {
 	})
 }
 
-// TestReleasedLedger: this release purges a value, and then loses the purge's key. The checkout restores a snapshot
+// TestReleasedLedger: the previous release purges a value, and then loses the purge's key. The checkout restores a snapshot
 // with that value, and has only the ledger beside the data, or beside the backups, to go by.
 func TestReleasedLedger(t *testing.T) {
 	tier.Full(t)
@@ -109,7 +106,7 @@ func testReleasedLedger(t *testing.T, url string, losesData bool) {
 	if losesData {
 		flags = append(flags, "--snapshot-schedule=@yearly", "--snapshot-dir="+harness.TempDir(t))
 	}
-	s := harness.StartProgram(t, harness.Keelson, harness.ReleasedBinary(t, withSeats), flags...)
+	s := harness.StartProgram(t, harness.Keelson, harness.PreviousBinary(t), flags...)
 	c := faults.NewClient(t, s.Endpoint)
 	leaked := putValue(t, c, "/secret", "leaked")
 	putValue(t, c, "/secret", "rotated")

@@ -234,20 +234,14 @@ const released = "ff0d5a775139c709b59de65756f093b3cbc47e2c"
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.
 func PreviousBinary(t testing.TB) string {
 	t.Helper()
-	program := os.Getenv("KEELSON_PREVIOUS")
-	if program == "" {
-		return ReleasedBinary(t, cmp.Or(os.Getenv("KEELSON_PREVIOUS_COMMIT"), released))
+	if program := os.Getenv("KEELSON_PREVIOUS"); program != "" {
+		path, err := filepath.Abs(program)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return path
 	}
-	path, err := filepath.Abs(program)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// ReleasedBinary returns the path of the keelson of a tag or commit, which is built once.
-func ReleasedBinary(t testing.TB, commit string) string {
-	t.Helper()
+	commit := cmp.Or(os.Getenv("KEELSON_PREVIOUS_COMMIT"), released)
 	path, err := BuildRelease(commit)
 	if err != nil {
 		t.Fatalf("building keelson %s: %v", commit, err)
@@ -255,7 +249,7 @@ func ReleasedBinary(t testing.TB, commit string) string {
 	return path
 }
 
-// BuildRelease is ReleasedBinary for programs.
+// BuildRelease returns the path of the keelson of a tag or commit, which is built once. Tests use only PreviousBinary.
 func BuildRelease(commit string) (string, error) {
 	const build = `git cat-file -e "$0" || git fetch --quiet origin "$0" # a shallow clone lacks it
 		program="$1/keelson-$(git rev-parse "$0^{commit}")"

@@ -140,34 +140,21 @@ func waits(t *testing.T, db *harness.Postgres, event string) bool {
 	return len(query(t, db, "SELECT 1 FROM pg_stat_activity WHERE wait_event ILIKE '"+event+"'")) > 0
 }
 
-// withoutProvisional is the last release that takes every batch that it can see for durable.
-const withoutProvisional = "0a3d92f3ca7eb7f5e9e071dc702f7a879978c82c"
-
-// versions says which servers are a release. Two others always write.
+// versions says which servers are the previous release. Two others always write.
 type versions struct {
 	name    string
-	release string // the latest if empty
-	reader  bool   // gets no writes, so it follows the log while the others wait for their commits
-	visitor bool   // starts while commits are stalled
-	late    bool   // the visitor does not run before that, and only reads; otherwise it creates the database, and writes
+	unaware bool // they use the simple protocol, so they take every batch that they can see for durable
+	reader  bool // gets no writes, so it follows the log while the others wait for their commits
+	visitor bool // starts while commits are stalled
+	late    bool // the visitor does not run before that, and only reads; otherwise it creates the database, and writes
 }
 
 var mixes = []versions{
 	{name: "one version"},
 	{name: "beside the release", reader: true, visitor: true},
 	{name: "the release joins", visitor: true, late: true},
-	{name: "beside an older release", release: withoutProvisional, reader: true, visitor: true},
-	{name: "an older release joins", release: withoutProvisional, visitor: true, late: true},
-}
-
-func (v versions) program(t *testing.T, released bool) string {
-	switch {
-	case !released:
-		return harness.KeelsonBinary(t)
-	case v.release == "":
-		return harness.PreviousBinary(t)
-	}
-	return harness.ReleasedBinary(t, v.release)
+	{name: "beside an unaware release", unaware: true, reader: true, visitor: true},
+	{name: "an unaware release joins", unaware: true, visitor: true, late: true},
 }
 
 // TestNothingShownIsLost: the database crashes and loses every commit that is not durable, while clients write, read, compare, watch
@@ -208,8 +195,15 @@ func startCrashes(t *testing.T, db fragile, pooled bool, v versions) *crashes {
 		dir = db.primary().StartPgBouncer(t)
 	}
 	prepare := func(name string, released bool) *instance {
-		program := v.program(t, released)
-		url := harness.PostgresURL(harness.StartProxy(t, dir).Dir, schema)
+		program := harness.KeelsonBinary(t)
+		if released {
+			program = harness.PreviousBinary(t)
+		}
+		var params []string
+		if released && v.unaware {
+			params = []string{"default_query_exec_mode=simple_protocol"}
+		}
+		url := harness.PostgresURL(harness.StartProxy(t, dir).Dir, schema, params...)
 		return &instance{name: name, Server: harness.NewServer(t, harness.Keelson, program, "--name", name, "--datastore", url)}
 	}
 	c := &crashes{t: t, rnd: faults.NewRandom(t), db: db}
@@ -306,7 +300,7 @@ func (c *crashes) crashDuringStart() {
 	})
 	err := <-started
 	if err != nil && c.visitor.Program != harness.KeelsonBinary(c.t) {
-		err = c.visitor.TryRestart() // an older release exits if the head that it has loaded is lost
+		err = c.visitor.TryRestart() // an unaware server exits if the head that it has loaded is lost
 	}
 	testaid.Must(c.t, err)
 	if joins {
