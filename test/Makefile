@@ -15,9 +15,8 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 # $(call prebuild,PROGRAMS) compiles programs ahead of the tests. On a busy machine, that could use up their time limit.
 prebuild = cd harness && $(AS_BUILT) go run ./cmd/tools $1
-# The latest release, and those that the cluster suite names. A comment marks the ones that only the full tier uses.
-CLUSTER_RELEASES = $(sort $(shell sed -n -E $(if $(filter gate,$(KEELSON_TIER)),-e '/not in the gate$$/d') \
-	-e 's/^const .* = "([0-9a-f]{40})".*/\1/p' harness/tools.go cluster/*_test.go))
+# The only release that tests compile. Data of older builds comes from fixtures.
+RELEASED = $(shell sed -n -E 's/^const released = "(.*)"$$/\1/p' harness/tools.go)
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
@@ -37,7 +36,7 @@ list:
 all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
 
 suites: ## run all suites of this module except hostile and site, which have their own jobs
-	$(call prebuild,$(CLUSTER_RELEASES))
+	$(call prebuild,$(RELEASED))
 	$(GOTEST) -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
@@ -89,7 +88,7 @@ exhaustive: ## run the full tier of SQLite and Raft, with all cases of their fau
 	cd .. && KEELSON_TIER=full $(GOTEST) ./pkg/drivers/sqlite/... ./pkg/raftlog/...
 
 upgrade: ## open the stores of the latest release, or of PREVIOUS=tag-or-commit, and upgrade its servers one by one
-	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster ./docs -run 'RollingUpgrade|Released'
+	KEELSON_PREVIOUS_COMMIT=$(PREVIOUS) $(GOTEST) -v ./postgres ./cluster ./docs -run 'RollingUpgrade|Released|TestStored'
 
 # The comparison with etcd was made on SQLite, so only the suites that compare each answer start an etcd again.
 on-postgres: ## run SUITES with keelson on PostgreSQL, 2 ms away behind PgBouncer

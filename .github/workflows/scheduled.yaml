@@ -10,6 +10,6 @@ jobs:
     uses: ./.github/workflows/jobs.yaml
     with:
       jobs: >-
-        ["upstream", "kubernetes", "releases", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
+        ["upstream", "kubernetes", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
         "k0s", "node", "noise", "patroni", "argocd", "flux", "controlplanes", "browser", "gray", "failovers", "simulation",
         "promotions", "conformance"]
