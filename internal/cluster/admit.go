@@ -53,7 +53,7 @@ func (n *Node) profile() profile {
 	if self, ok := log.Members().Member(n.id.Node); ok {
 		p.PeerURLs = self.PeerURLs
 	}
-	p.Process, p.History, p.KnowsStandbys = n.process, n.History(), true
+	p.Process, p.History, p.KnowsNonvoters = n.process, n.History(), true
 	p.Ready, p.Size = n.WaitsFor() == "", n.set.ClusterSize
 	detours := n.relocator.current()
 	p.MovedTo, p.Callers = detours[p.ID], detours.addresses()
@@ -94,7 +94,7 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 	// The ID depends on the process, so a repeated request changes nothing.
 	learner := clusterspec.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
 	if _, added := log.Members().Member(learner.ID); !added {
-		if learner.Standby, err = n.departures.readmit(ctx, p, learner); err != nil {
+		if learner.Nonvoter, err = n.departures.readmit(ctx, p, learner); err != nil {
 			return profile{}, err
 		}
 		if err := n.removeFormer(ctx, learner); err != nil {
@@ -126,7 +126,7 @@ func (n *Node) removeFormer(ctx context.Context, learner clusterspec.Member) err
 		switch {
 		case sharePeerURL(m.PeerURLs, learner.PeerURLs):
 			former = append(former, m)
-		case m.Learner && !m.Standby:
+		case m.Learner && !m.Nonvoter:
 			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x", m.PeerURLs, m.ID)
 		}
 	}

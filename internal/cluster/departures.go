@@ -83,7 +83,7 @@ func (c *census) add(p profile, err error) {
 	if p.Size > 0 {
 		c.sizes = append(c.sizes, p.Size)
 	}
-	if len(p.Members) > 0 && !p.KnowsStandbys { // it would stop at the entry of a standby
+	if len(p.Members) > 0 && !p.KnowsNonvoters { // it would stop at the entry of a nonvoter
 		err = fmt.Errorf("%s is an older keelson and must be upgraded", p)
 	}
 	c.err = cmp.Or(c.err, err)
@@ -112,9 +112,9 @@ func (d *departures) observe(ctx context.Context, newcomer profile) (_ departure
 	}, running
 }
 
-// readmit reports whether learner joins as a standby, as a returning node p does: a retired machine that is switched on
+// readmit reports whether learner joins as a nonvoter, as a returning node p does: a retired machine that is switched on
 // by accident must not become necessary for a majority. The caller holds Node.admitting.
-func (d *departures) readmit(ctx context.Context, p profile, learner clusterspec.Member) (standby bool, _ error) {
+func (d *departures) readmit(ctx context.Context, p profile, learner clusterspec.Member) (nonvoter bool, _ error) {
 	if p.Former == 0 {
 		return false, nil
 	}

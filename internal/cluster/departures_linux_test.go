@@ -92,14 +92,14 @@ func TestDeletedNodesOfRunningMachines(t *testing.T) {
 	a.register(all...)
 	a.unregister(a, b)
 	c.awaitVoters(1, 3)
-	for _, standby := range []*machine{a, b.start().serves()} {
-		standby.do("watching", func(ctx context.Context, client *clientv3.Client) error {
+	for _, nonvoter := range []*machine{a, b.start().serves()} {
+		nonvoter.do("watching", func(ctx context.Context, client *clientv3.Client) error {
 			got, err := client.Get(ctx, "watched")
 			if err != nil {
 				return err
 			}
 			events := client.Watch(clientv3.WithRequireLeader(ctx), "watched", clientv3.WithRev(got.Header.Revision+1))
-			standby.put("watched")
+			nonvoter.put("watched")
 			if response := <-events; len(response.Events) == 0 {
 				return fmt.Errorf("no event: %w", response.Err())
 			}
@@ -107,8 +107,8 @@ func TestDeletedNodesOfRunningMachines(t *testing.T) {
 		})
 	}
 	a.shows("serves without a vote", "has no vote, because", "!serves no clients")
-	c.halt() // a recovery must not take a standby for a node that serves
-	testaid.Eventually(t, "the standby has no leader", func() bool { return !a.look(b).Serving })
+	c.halt() // a recovery must not take a nonvoter for a node that serves
+	testaid.Eventually(t, "the nonvoter has no leader", func() bool { return !a.look(b).Serving })
 	c.start().serves()
 	a.register(a, b)
 	c.awaitVoters(3, 3)

@@ -37,10 +37,10 @@ func (n *Node) watchLeader(ctx context.Context) {
 	}
 }
 
-// hasLeader reports whether node n has a leader. A standby holds no election, so Raft keeps naming a leader that is gone.
+// hasLeader reports whether node n has a leader. A nonvoter holds no election, so Raft keeps naming a leader that is gone.
 func hasLeader(n *Node, leader uint64) bool {
 	self, _ := n.newest().Members().Member(n.id.Node)
-	return leader != 0 && (!self.Standby || !n.peers.HeardSince(leader).IsZero())
+	return leader != 0 && (!self.Nonvoter || !n.peers.HeardSince(leader).IsZero())
 }
 
 // answers implements Answers for every log of the node.

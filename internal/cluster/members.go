@@ -118,7 +118,7 @@ func (n *Node) Progress() (committed, applied uint64) {
 	return s.Committed, s.Applied
 }
 
-// Learner implements server.Cluster. A standby serves like a follower, so it does not count.
+// Learner implements server.Cluster. A nonvoter serves like a follower, so it does not count.
 func (n *Node) Learner() (learner, sure bool) {
 	ready := *n.waitsFor.Load() == "" // asked first: it becomes so after the members
 	return isLearner(n.newest().Members(), n.id.Node, ready)
@@ -127,7 +127,7 @@ func (n *Node) Learner() (learner, sure bool) {
 // isLearner is never sure of a node that was removed, so that its clients try another one.
 func isLearner(members raftlog.Members, id uint64, ready bool) (learner, sure bool) {
 	m, member := members.Member(id)
-	return !member || m.Learner && !m.Standby, ready && member
+	return !member || m.Learner && !m.Nonvoter, ready && member
 }
 
 // Reach implements server.Cluster. A node with a full disk does not wait for a write

@@ -115,7 +115,7 @@ func (n *Node) missing() string {
 func (n *Node) becomeVoter(ctx context.Context) {
 	_ = n.retry(ctx, func() error { // fails only when ctx ends
 		log := n.newest()
-		if self, _ := log.Members().Member(n.id.Node); !self.Learner || self.Standby {
+		if self, _ := log.Members().Member(n.id.Node); !self.Learner || self.Nonvoter {
 			return nil
 		}
 		n.waitsFor.Store(new(waitsForVote))

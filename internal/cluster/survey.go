@@ -62,8 +62,8 @@ type profile struct {
 	Ready   bool                 `json:"ready,omitempty"`
 	Size    int                  `json:"size,omitempty"` // --cluster-size
 
-	// KnowsStandbys is true for every member. Without it, a leader of ff0d5a77 takes the member for an older one, and makes no standbys.
-	KnowsStandbys bool `json:"knowsStandbys,omitempty"`
+	// KnowsNonvoters is true for every member. Without it, a leader of ff0d5a77 takes the member for an older one, and makes no nonvoters.
+	KnowsNonvoters bool `json:"knowsStandbys,omitempty"`
 
 	Revision int64                 `json:"revision,omitempty"`
 	Recovery *clusterspec.Recovery `json:"recovery,omitempty"`

@@ -78,7 +78,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 	}
 	m.Each("etcd_server_version", func(l map[string]string, _ float64) { n.EtcdVersion = l["server_version"] })
 	n.setLeads(m.value("etcd_server_is_leader") > 0)
-	n.Standby = n.Role == Learner && m["etcd_server_is_learner"] != nil && m.value("etcd_server_is_learner") == 0
+	n.Nonvoter = n.Role == Learner && m["etcd_server_is_learner"] != nil && m.value("etcd_server_is_learner") == 0
 	n.Committed = uint64(m.value("etcd_server_proposals_committed_total"))
 	n.Applied = uint64(m.value("etcd_server_proposals_applied_total"))
 	n.Size = int64(m.value("etcd_mvcc_db_total_size_in_bytes"))

@@ -170,7 +170,7 @@ func (r *Report) judgeFormation() {
 				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
 	}
 	for i := range r.Nodes {
-		if n := &r.Nodes[i]; n.Standby && n.Serving {
+		if n := &r.Nodes[i]; n.Nonvoter && n.Serving {
 			r.add(CodeNoVote, n, n.Label()+" has no vote, because its Kubernetes Node was deleted, so it cannot stand in for a node that fails.",
 				"To keep the machine, restart its kubelet or k3s, which registers the Node again. "+
 					"It gets its vote back only while the cluster has fewer voters than its --cluster-size. "+
@@ -257,7 +257,7 @@ func (r *Report) judgeState(n *Node) {
 		urls := strings.Join(n.MovedTo, ",")
 		r.add(CodeMoved, n, fmt.Sprintf("%s seems to have moved to %s, but the other nodes look for it at %s.", name, urls, strings.Join(n.PeerURLs, ",")),
 			hints.Moved(n.ID, n.MovedTo, len(n.TokenIDs) > 0))
-	case n.Role == Learner && !n.Standby:
+	case n.Role == Learner && !n.Nonvoter:
 		r.add(CodeLearner, n, name+" is a learner: it has no vote, and serves no clients.", r.adviceForLearner(n))
 	case n.Serving, r.Datastore == Cluster && !r.Serving(), r.split(n): // the cluster's problem covers it
 	case r.Datastore == Cluster:

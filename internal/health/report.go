@@ -149,7 +149,7 @@ type Node struct {
 	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
 
-	Standby      bool     `json:"standby,omitempty"`       // a Learner that serves clients while its Kubernetes Node is deleted
+	Nonvoter     bool     `json:"standby,omitempty"`       // a Learner that serves clients while its Kubernetes Node is deleted
 	Unreachable  []string `json:"unreachable,omitempty"`   // IDs of the members that it fails to connect to
 	Departures   []string `json:"departures,omitempty"`    // the leader's notes on members whose Nodes were deleted
 	Newest       []string `json:"newest,omitempty"`        // the leader's order of the members' IDs, the last to join first

@@ -93,8 +93,8 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 	case isChange(e):
 		before := l.Members()
 		err = l.applyChange(ctx, e)
-		if err == nil && before.hasStandby() && !l.Members().hasStandby() {
-			l.forgetStandbys(ctx)
+		if err == nil && before.hasNonvoter() && !l.Members().hasNonvoter() {
+			l.forgetNonvoters(ctx)
 		}
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("this keelson does not know entries of type %v: use a newer keelson", e.GetType())

@@ -66,7 +66,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self clusterspec.Member) 
 	if known, ok := members.Member(id.Node); ok { // else it was removed
 		self = known
 	}
-	self.ID, self.Learner, self.Standby = id.Node, false, false
+	self.ID, self.Learner, self.Nonvoter = id.Node, false, false
 	alone := Members{Members: []clusterspec.Member{self}, Removed: slices.DeleteFunc(slices.Clone(members.Removed), func(other uint64) bool { return other == id.Node })}
 	var left []string // behind
 	for _, m := range members.Members {

@@ -108,7 +108,7 @@ func (ms Members) with(kind raftpb.ConfChangeType, m clusterspec.Member) (Member
 		return ms, ErrMemberRemoved
 	}
 	promotes := kind == raftpb.ConfChangeAddNode && exists
-	demotes := kind == raftpb.ConfChangeAddLearnerNode && m.Standby && exists && !old.Learner
+	demotes := kind == raftpb.ConfChangeAddLearnerNode && m.Nonvoter && exists && !old.Learner
 	if kind != raftpb.ConfChangeRemoveNode && !promotes {
 		for _, other := range ms.Members {
 			if other.ID != m.ID && slices.ContainsFunc(other.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) {
@@ -120,14 +120,14 @@ func (ms Members) with(kind raftpb.ConfChangeType, m clusterspec.Member) (Member
 	case promotes && !old.Learner:
 		return ms, ErrMemberExists
 	case promotes:
-		out.Members[at].Learner, out.Members[at].Standby = false, false
+		out.Members[at].Learner, out.Members[at].Nonvoter = false, false
 	case demotes && len(ms.ids(false)) == 1:
 		return ms, fmt.Errorf("%w: the last voting node cannot lose its vote", ErrNotStarted)
 	case demotes:
-		out.Members[at].Learner, out.Members[at].Standby = true, true
+		out.Members[at].Learner, out.Members[at].Nonvoter = true, true
 	case kind == raftpb.ConfChangeAddLearnerNode && exists:
 		return ms, ErrMemberExists
-	case kind == raftpb.ConfChangeAddLearnerNode && !m.Standby && ms.joining() >= maxLearners:
+	case kind == raftpb.ConfChangeAddLearnerNode && !m.Nonvoter && ms.joining() >= maxLearners:
 		return ms, ErrTooManyLearners
 	case kind == raftpb.ConfChangeAddNode || kind == raftpb.ConfChangeAddLearnerNode:
 		m.Learner = kind == raftpb.ConfChangeAddLearnerNode
@@ -141,7 +141,7 @@ func (ms Members) with(kind raftpb.ConfChangeType, m clusterspec.Member) (Member
 		out.Members = slices.Delete(out.Members, at, at+1)
 		out.Removed = append(out.Removed, m.ID)
 	default: // ConfChangeUpdateNode
-		m.Learner, m.Standby = old.Learner, old.Standby
+		m.Learner, m.Nonvoter = old.Learner, old.Nonvoter
 		out.Members[at] = m
 	}
 	return out, nil
@@ -362,8 +362,8 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, c change) (*openChange, 
 	if err != nil {
 		return nil, err
 	}
-	if kind == raftpb.ConfChangeAddLearnerNode && c.Member.Standby {
-		data = append([]byte(standbyPrefix), data...)
+	if kind == raftpb.ConfChangeAddLearnerNode && c.Member.Nonvoter {
+		data = append([]byte(nonvoterPrefix), data...)
 	}
 	proposed := make(chan error, 1)
 	l.node.inputs.put(func(raw *raft.RawNode) {
@@ -473,7 +473,7 @@ func decodeChange(e *raftpb.Entry) (*raftpb.ConfChange, change, error) {
 	} else if err = proto.Unmarshal(e.Data, v2); err == nil && len(v2.Changes) == 1 {
 		cc = &raftpb.ConfChange{Type: v2.Changes[0].Type, NodeId: v2.Changes[0].NodeId, Context: v2.Context}
 	}
-	if err := errors.Join(err, json.Unmarshal(bytes.TrimPrefix(cc.Context, []byte(standbyPrefix)), &c)); err != nil {
+	if err := errors.Join(err, json.Unmarshal(bytes.TrimPrefix(cc.Context, []byte(nonvoterPrefix)), &c)); err != nil {
 		return nil, c, fmt.Errorf("%w: a change of the members cannot be decoded: %w", eventlog.ErrCorrupt, err)
 	}
 	return cc, c, nil
@@ -527,7 +527,7 @@ func (l *Log) logChange(kind raftpb.ConfChangeType, c change) {
 		level = logrus.DebugLevel
 	}
 	switch m := c.Member; {
-	case m.Standby && kind == raftpb.ConfChangeAddLearnerNode:
+	case m.Nonvoter && kind == raftpb.ConfChangeAddLearnerNode:
 		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name}).Log(level, "a node serves without a vote")
 	case c.Witness == nil:
 		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name, "peer-urls": m.PeerURLs}).Log(level, changeTexts[kind])

@@ -29,11 +29,11 @@ func TestReleasedEntry(t *testing.T) {
 	}
 }
 
-// TestReleasedStandby reads a mark with a standby, as release 0a3d92f3 writes it. Its checksum covers every field.
-func TestReleasedStandby(t *testing.T) {
+// TestReleasedNonvoter reads a mark with a nonvoter, as release 0a3d92f3 writes it. Its checksum covers every field.
+func TestReleasedNonvoter(t *testing.T) {
 	mark, err := loadMark("testdata/0a3d92f3", 9)
 	testaid.Must(t, err)
-	if m, _ := mark.Member(2); !m.Learner || !m.Standby {
-		t.Errorf("got %+v, want a standby", m)
+	if m, _ := mark.Member(2); !m.Learner || !m.Nonvoter {
+		t.Errorf("got %+v, want a nonvoter", m)
 	}
 }

@@ -33,8 +33,8 @@ var errCrowded = fmt.Errorf("%w: a cluster has either a witness or more than two
 
 // magic returns the beginning of a snapshot with these members.
 func (ms Members) magic() string {
-	if ms.hasStandby() {
-		return standbyMagic
+	if ms.hasNonvoter() {
+		return nonvoterMagic
 	}
 	if ms.Witness != nil {
 		return witnessMagic

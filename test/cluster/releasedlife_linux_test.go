@@ -46,8 +46,8 @@ func upgradeAll(t *testing.T, all []*joiner) {
 	}
 }
 
-// TestReleasedStandbys opens Raft logs in which the previous release has taken two votes away, and left the receipts of forwarded writes.
-func TestReleasedStandbys(t *testing.T) {
+// TestReleasedNonvoters opens Raft logs in which the previous release has taken two votes away, and left the receipts of forwarded writes.
+func TestReleasedNonvoters(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	c, all := startReleasedJoiners(t)

@@ -264,7 +264,7 @@ func (m *removal) try(ctx context.Context) error {
 		return config.Usagef("the server at %s is not keelson: name the server with --endpoints", via.Endpoint)
 	case r.Datastore != health.Cluster:
 		return errNoCluster
-	case via.Role == health.Learner && !via.Standby:
+	case via.Role == health.Learner && !via.Nonvoter:
 		return fmt.Errorf("%s is a learner, which cannot change the members: run keelson member remove on a voting node", printable.Line(via.Label()))
 	case !via.Serving: // its member list may be stale
 		hopeless := slices.ContainsFunc(r.Problems, health.CodeNoMajority.Names)

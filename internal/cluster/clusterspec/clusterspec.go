@@ -26,7 +26,7 @@ type Member struct {
 	PeerURLs   []string `json:"peerURLs"`
 	ClientURLs []string `json:"clientURLs,omitempty"`
 	Learner    bool     `json:"learner,omitempty"`
-	Standby    bool     `json:"standby,omitempty"` // a learner that serves clients, and does not ask for a vote
+	Nonvoter   bool     `json:"standby,omitempty"` // a learner that serves clients, and does not ask for a vote
 }
 
 // NewMembers derives the IDs of a new cluster and its members from peer URLs and token.

@@ -33,7 +33,7 @@ type member struct {
 	clusterspec.Member
 	seen    int64 // the revision at which this leader first saw it
 	hasNode bool
-	returns bool          // it is a standby that has just taken the place of its removed self
+	returns bool          // it is a nonvoter that has just taken the place of its removed self
 	deleted time.Duration // how long ago its Node was deleted; 0 if it has one, or never had one
 	down    time.Duration // 0 while it is connected
 }
@@ -72,7 +72,7 @@ func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine b
 	l := all[former.ID]
 	isThere := func(m clusterspec.Member) bool { return overlaps(m.PeerURLs, former.PeerURLs) }
 	others := slices.DeleteFunc(slices.Clone(c.Members), func(m clusterspec.Member) bool { return isThere(m) && !started(m) })
-	isIdle := func(m clusterspec.Member) bool { return m.Standby && !all[m.ID].isBack() }
+	isIdle := func(m clusterspec.Member) bool { return m.Nonvoter && !all[m.ID].isBack() }
 	taken := len(slices.DeleteFunc(slices.Clone(others), isIdle))
 	switch {
 	case !all.MayReturn(former.ID) && l.Replaced.IsZero(), c.has(former.ID):
@@ -97,7 +97,7 @@ func (all Links) hasSuccessor(id uint64, c Cluster) bool {
 func isSafe(votes, gone int) bool { return votes%2 == 1 && votes-gone > votes/2 }
 
 // next returns the change to make now, if there is one. Only a member that is down is removed. So many removed members
-// have claims, and a standby without a Node does not get their places.
+// have claims, and a nonvoter without a Node does not get their places.
 func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
 	if allDeleted(members) {
 		return "", 0
@@ -109,10 +109,10 @@ func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
 		return Remove, departing[0].ID
 	}
 	votes, gone := count(members, member.votes)+c.Witnesses, count(members, func(m member) bool { return m.votes() && m.deleted > 0 })
-	taken := count(members, func(m member) bool { return !m.Standby }) // a learner is about to vote
+	taken := count(members, func(m member) bool { return !m.Nonvoter }) // a learner is about to vote
 	promised := claims + count(members, func(m member) bool { return m.returns })
 	for _, m := range members {
-		serves := m.Standby && started(m.Member) && m.down == 0
+		serves := m.Nonvoter && started(m.Member) && m.down == 0
 		helps := func() bool { return isSafe(votes+1, gone+1) && (m.returns || c.hasRoom(taken+promised)) }
 		if serves && (m.deleted == 0 || helps()) && c.hasRoom(taken) {
 			return Promote, m.ID

@@ -1,7 +1,7 @@
 // Package departure follows the Kubernetes Nodes of the members, so that deleting its Node is enough to retire a machine.
 //
 // The leader records in the store which control plane Node each member has. Only the deletion of that Node counts. A member
-// that runs becomes a standby if its vote is a risk, and one that is down is removed. A deleted Node is no proof that its
+// that runs becomes a nonvoter if its vote is a risk, and one that is down is removed. A deleted Node is no proof that its
 // machine is gone, so that machine gets its place and its vote back, but only while the cluster has fewer voters than its
 // size. A removed member's claim ends for good once the cluster is complete without it, or a person declares it gone.
 package departure
@@ -146,7 +146,7 @@ func (t *Tracker) observe(ctx context.Context, kv KV, c Cluster, links Links) er
 	members := map[uint64]member{}
 	for _, m := range c.Members {
 		before, l := t.members[m.ID], links[m.ID]
-		v := member{Member: m, seen: cmp.Or(before.seen, t.revision), returns: m.Standby && l.isBack()}
+		v := member{Member: m, seen: cmp.Or(before.seen, t.revision), returns: m.Nonvoter && l.isBack()}
 		name, err := t.findNode(ctx, kv, m, l, v.seen)
 		if err != nil {
 			return err
@@ -204,9 +204,9 @@ func (l link) describe(id uint64, m member) (note string) {
 		note = removed + fmt.Sprintf("It rejoins if it starts while its place is free, unless you run keelson member remove %x.", id)
 	case m.ID == 0 && time.Since(l.Replaced) < noteTime:
 		note = removed + "It stays out, because another machine has taken its place."
-	case m.deleted > 0 && m.Standby:
+	case m.deleted > 0 && m.Nonvoter:
 		note += fmt.Sprintf("The Node %s was deleted, so its member serves without a vote, and is removed when it stops.", l.Node)
-	case m.Standby:
+	case m.Nonvoter:
 		note += fmt.Sprintf("Member %x gets its vote back once the cluster has fewer voters than its size.", id)
 	case m.deleted > 0:
 		note += fmt.Sprintf("The Node %s was deleted, so its member is removed when it stops.", l.Node)

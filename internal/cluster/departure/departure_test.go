@@ -61,7 +61,7 @@ func (m *memory) put(key, value string) {
 
 // TestDepartures plays events, each followed by the machines that it concerns. A second passes after each, and a minute after the last.
 // The changes are - for a removal, v for the loss of a vote, and ^ for its return. A machine that boots after its removal is s if it
-// rejoins as a standby, and x if it stays out. The digits of size are the nodes' settings.
+// rejoins as a nonvoter, and x if it stays out. The digits of size are the nodes' settings.
 func TestDepartures(t *testing.T) {
 	for name, tt := range map[string]struct{ events, changes string }{
 		"merely offline":           {"join:123 node:123 off:3", ""},
@@ -82,7 +82,7 @@ func TestDepartures(t *testing.T) {
 		"one of those is back":     {"join:123 node:123 delete:23 pause node:3", "v2 v3 ^3 ^2"},
 		"three of five":            {"join:12345 node:12345 delete:345", "v3 v4"},
 		"one of two":               {"join:12 node:12 delete:2", "v2"},
-		"a standby, a new leader":  {"join:12 node:12 delete:2 pause elect:1", "v2"},
+		"a nonvoter, a new leader": {"join:12 node:12 delete:2 pause elect:1", "v2"},
 		"the survivor's Node, too": {"join:12 node:12 delete:2 pause delete:1 pause node:1 off:2", "v2 -2"},
 		"one of two and a witness": {"join:12 witness:1 node:12 delete:2", ""},
 		"half of the voters":       {"join:123456 node:123456 delete:456", "v4"},
@@ -114,8 +114,8 @@ func TestDepartures(t *testing.T) {
 			"v3 -3 -2 x3 s2 ^2"},
 		"a retired machine still runs":   {"size:3 join:1234 node:1234 delete:2 pause off:3 delete:3 pause boot:3", "v2 -3 s3 ^3"},
 		"two claims to one place":        {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
-		"a surplus standby's Node":       {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
-		"a learner has the standby's":    {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
+		"a surplus nonvoter's Node":      {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
+		"a learner has the nonvoter's":   {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
 		"a worker with its name":         {"size:2 join:12 node:12 delete:2 pause impostor:2", "v2"},
 		"a control plane with its name":  {"size:3 join:13 node:13 delete:3 pause namesake:9", "v3"},
 		"a Node without facts":           {"size:2 join:12 node:12 delete:2 pause blank:2", "v2"},
@@ -190,7 +190,7 @@ func (w *world) step() (notes []string) {
 	}
 	w.changes = append(w.changes, fmt.Sprint(map[Verb]string{Remove: "-", Demote: "v", Promote: "^"}[o.Verb], o.ID%10))
 	i := w.index(o.ID)
-	w.Members[i].Learner, w.Members[i].Standby = o.Verb == Demote, o.Verb == Demote
+	w.Members[i].Learner, w.Members[i].Nonvoter = o.Verb == Demote, o.Verb == Demote
 	if o.Verb == Remove {
 		w.Members = slices.Delete(w.Members, i, i+1)
 	}
@@ -230,7 +230,7 @@ func (w *world) play(verb string, id uint64) {
 	case "learner":
 		w.Members = append(w.Members, clusterspec.Member{ID: id, PeerURLs: machine(id).PeerURLs, Learner: true})
 	case "stub":
-		w.Members = append(w.Members, clusterspec.Member{ID: id + 20, PeerURLs: machine(id).PeerURLs, Learner: true, Standby: true})
+		w.Members = append(w.Members, clusterspec.Member{ID: id + 20, PeerURLs: machine(id).PeerURLs, Learner: true, Nonvoter: true})
 	case "declare":
 		testaid.Must(w.t, w.links().DeclareGone(w.t.Context(), w.st.txn, machine(id), w.has(id)))
 	case "race":
@@ -267,7 +267,7 @@ func (w *world) boot(m clusterspec.Member, sameMachine bool) {
 		w.changes = append(w.changes, fmt.Sprint("x", id))
 		return
 	}
-	m.ID, m.Learner, m.Standby, w.down[id] = id+10, true, true, false
+	m.ID, m.Learner, m.Nonvoter, w.down[id] = id+10, true, true, false
 	testaid.Must(w.t, errors.Join(err, links.Readmit(w.t.Context(), w.st.txn, id, m.ID)))
 	w.Members = append(slices.DeleteFunc(w.Members, func(stub clusterspec.Member) bool { return stub.ID == id+20 }), m)
 	w.changes = append(w.changes, fmt.Sprint("s", id))

@@ -10,23 +10,23 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
-// A standby is a learner that serves clients. It has lost its vote, or has joined without one.
+// A nonvoter is a learner that serves clients. It has lost its vote, or has joined without one.
 //
-// A version without standbys would ignore the loss of a vote, and count another majority than the
-// other nodes. Such a version refuses all three ways to learn of a standby: the entry begins with
-// standbyPrefix, a snapshot begins with standbyMagic, and a mark fails its checksum.
+// A version without nonvoters would ignore the loss of a vote, and count another majority than the
+// other nodes. Such a version refuses all three ways to learn of a nonvoter: the entry begins with
+// nonvoterPrefix, a snapshot begins with nonvoterMagic, and a mark fails its checksum.
 const (
-	standbyPrefix = "standby"
-	standbyMagic  = "keelson snapshot 4\n"
+	nonvoterPrefix = "standby"
+	nonvoterMagic  = "keelson snapshot 4\n"
 )
 
-func (ms Members) hasStandby() bool {
-	return slices.ContainsFunc(ms.Members, func(m clusterspec.Member) bool { return m.Standby })
+func (ms Members) hasNonvoter() bool {
+	return slices.ContainsFunc(ms.Members, func(m clusterspec.Member) bool { return m.Nonvoter })
 }
 
-// forgetStandbys marks the entry that is being applied, which ends the last standby, so that such a version can open
+// forgetNonvoters marks the entry that is being applied, which ends the last nonvoter, so that such a version can open
 // the directory again. Close waits for it. The caller holds applied.mu.
-func (l *Log) forgetStandbys(ctx context.Context) {
+func (l *Log) forgetNonvoters(ctx context.Context) {
 	l.applied.marks.entries = l.applied.marks.every
 	l.stopped.Go(func() {
 		if ctx := context.WithoutCancel(ctx); l.flush(ctx) != nil || l.local.Checkpoint(ctx) != nil {
@@ -43,7 +43,7 @@ func (l *Log) forgetStandbys(ctx context.Context) {
 	})
 }
 
-// DemoteMember makes voter id a standby, on the leader. All members must have a version that knows standbys.
+// DemoteMember makes voter id a nonvoter, on the leader. All members must have a version that knows nonvoters.
 // As in RemoveMember, a leader that is to demote itself hands over the leadership, and returns ErrNotLeader.
 func (l *Log) DemoteMember(ctx context.Context, id uint64) error {
 	if _, ok := l.Members().Member(id); !ok {
@@ -53,7 +53,7 @@ func (l *Log) DemoteMember(ctx context.Context, id uint64) error {
 		return err
 	}
 	return l.changeMembers(ctx, raftpb.ConfChangeAddLearnerNode, id, func(m clusterspec.Member) clusterspec.Member {
-		m.Standby = true
+		m.Nonvoter = true
 		return m
 	})
 }
@@ -72,5 +72,5 @@ func (l *Log) releaseVote(ctx context.Context, id uint64) error {
 
 // joining returns the number of learners that are about to get a vote.
 func (ms Members) joining() int {
-	return len(ms.ids(true)) - len(slices.DeleteFunc(slices.Clone(ms.Members), func(m clusterspec.Member) bool { return !m.Standby }))
+	return len(ms.ids(true)) - len(slices.DeleteFunc(slices.Clone(ms.Members), func(m clusterspec.Member) bool { return !m.Nonvoter }))
 }
