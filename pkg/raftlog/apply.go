@@ -91,11 +91,7 @@ func (l *Log) applyEntry(ctx context.Context, e *raftpb.Entry) (err error) {
 	defer l.applied.mu.Unlock()
 	switch {
 	case isChange(e):
-		before := l.Members()
 		err = l.applyChange(ctx, e)
-		if err == nil && before.hasNonvoter() && !l.Members().hasNonvoter() {
-			l.forgetNonvoters(ctx)
-		}
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("this keelson does not know entries of type %v: use a newer keelson", e.GetType())
 	case len(e.Data) > 0: // a new leader's first entry is empty

@@ -24,26 +24,7 @@ func (ms Members) hasNonvoter() bool {
 	return slices.ContainsFunc(ms.Members, func(m clusterspec.Member) bool { return m.Nonvoter })
 }
 
-// forgetNonvoters marks the entry that is being applied, which ends the last nonvoter, so that such a version can open
-// the directory again. Close waits for it. The caller holds applied.mu.
-func (l *Log) forgetNonvoters(ctx context.Context) {
-	l.applied.marks.entries = l.applied.marks.every
-	l.stopped.Go(func() {
-		if ctx := context.WithoutCancel(ctx); l.flush(ctx) != nil || l.local.Checkpoint(ctx) != nil {
-			return // the mark follows the next checkpoint
-		}
-		l.applied.mu.Lock()
-		defer l.applied.mu.Unlock()
-		if l.Err() != nil {
-			return
-		}
-		if err := l.makeMark(); err != nil {
-			l.stop(err)
-		}
-	})
-}
-
-// DemoteMember makes voter id a nonvoter, on the leader. All members must have a version that knows nonvoters.
+// DemoteMember makes voter id a nonvoter, on the leader.
 // As in RemoveMember, a leader that is to demote itself hands over the leadership, and returns ErrNotLeader.
 func (l *Log) DemoteMember(ctx context.Context, id uint64) error {
 	if _, ok := l.Members().Member(id); !ok {
