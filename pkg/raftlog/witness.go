@@ -85,23 +85,6 @@ func (n *node) pinned() bool {
 	return link != nil && link.pinned.Load()
 }
 
-// HoldPin starts or stops keeping the witness pinned to this node, so that its peer cannot be elected. It returns false
-// unless the witness is pinned in term. A hold ends with the term.
-func (l *Log) HoldPin(ctx context.Context, term uint64, hold bool) bool {
-	pinned := make(chan bool, 1)
-	l.node.inputs.put(func(*raft.RawNode) {
-		link := l.node.witness.link.Load()
-		pinned <- link != nil && link.proxy.Hold(term, hold)
-	})
-	select {
-	case is := <-pinned:
-		return is
-	case <-ctx.Done():
-	case <-l.ended:
-	}
-	return false
-}
-
 // peer returns the other voting node of a cluster with a witness, or 0. Any goroutine may call it.
 func (n *node) peer() uint64 {
 	for _, id := range n.voters() {

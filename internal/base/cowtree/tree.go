@@ -426,14 +426,6 @@ func (t Tree[T]) CountBeforeAt(key string, mark int64, fn func(T) int) int {
 	return total
 }
 
-// CountAt is CountBeforeAt for all items.
-func (t Tree[T]) CountAt(mark int64, fn func(T) int) int {
-	if t.root == nil {
-		return 0
-	}
-	return t.root.countAt(mark, fn)
-}
-
 func (n *node[T]) countAt(mark int64, fn func(T) int) int {
 	if n.mark <= mark {
 		return n.count

@@ -46,7 +46,7 @@ func check(t *rapid.T, tr tree, model map[string]item, from string, mark int64) 
 	if tr.Len() != len(want) {
 		t.Fatalf("Len: got %d, want %d", tr.Len(), len(want))
 	}
-	count, before, countAt, beforeAt := 0, 0, 0, 0
+	count, before, beforeAt := 0, 0, 0
 	size, sizeBefore := int64(0), int64(0)
 	var tail, marked []item
 	twice := func(it item) int { return 2 * it.count }
@@ -56,7 +56,6 @@ func check(t *rapid.T, tr tree, model map[string]item, from string, mark int64) 
 			at = twice(it)
 		}
 		count += it.count
-		countAt += at
 		size += it.size
 		if it.key < from {
 			sizeBefore += it.size
@@ -80,9 +79,6 @@ func check(t *rapid.T, tr tree, model map[string]item, from string, mark int64) 
 	}
 	if got := tr.SizeBefore(from); got != sizeBefore {
 		t.Fatalf("SizeBefore(%q): got %d, want %d", from, got, sizeBefore)
-	}
-	if got := tr.CountAt(mark, twice); got != countAt {
-		t.Fatalf("CountAt(%d): got %d, want %d", mark, got, countAt)
 	}
 	if got := tr.CountBeforeAt(from, mark, twice); got != beforeAt {
 		t.Fatalf("CountBeforeAt(%q, %d): got %d, want %d", from, mark, got, beforeAt)

@@ -66,7 +66,6 @@ type Proxy struct {
 	claimed Entry  // the newest entry named in a pin or acknowledged; zero if no pin of term can exist
 	acked   uint64 // the newest index acknowledged in term
 	failing bool   // an attempt to pin has failed, and the leader may have to step down
-	held    bool   // see Hold
 
 	task   task
 	ballot *raftpb.Message // the request for a vote or pre-vote that is being answered
@@ -88,19 +87,6 @@ func (p *Proxy) Pinned() bool { return p.pinned }
 // Alone reports whether this node leads and the record may be pinned to it, so that the peer
 // could not take over.
 func (p *Proxy) Alone() bool { return p.claimed != Entry{} }
-
-// Hold starts or stops keeping the pin, for a leader that acknowledges something that is not in the log. It returns
-// false, and starts nothing, unless this node is pinned in term. A hold ends with the term.
-func (p *Proxy) Hold(term uint64, hold bool) bool {
-	if term != p.term {
-		return false
-	}
-	p.held = hold && p.pinned
-	if p.held && p.task == unpinning { // still pinned, so the swap has not been sent
-		p.finish()
-	}
-	return p.pinned
-}
 
 // PeerIsUp reports whether the peer, if there is one, has answered this leader just now.
 func (p *Proxy) PeerIsUp() bool { return p.peer == 0 || max(p.silent, p.lagging) <= 1 }
@@ -166,7 +152,7 @@ func (p *Proxy) follow(v View) {
 		term = v.Term
 	}
 	if term != p.term {
-		p.term, p.acked, p.failing, p.held = term, 0, false, false
+		p.term, p.acked, p.failing = term, 0, false
 		p.lagging, p.steady, p.pause, p.goal = 0, 0, 0, 0
 		if !p.omits(8) {
 			p.pinned, p.claimed = false, Entry{}
@@ -272,7 +258,7 @@ func (p *Proxy) nextTask(v View) task {
 	case p.term == 0 || p.pause > 0 || v.Synced.Term != p.term:
 	case !p.pinned && p.needsPin() && (p.omits(15) || !p.cfg.Leaving()):
 		return pinning
-	case p.Alone() && !p.held && p.steady >= steadyElections*p.cfg.ElectionTicks:
+	case p.Alone() && p.steady >= steadyElections*p.cfg.ElectionTicks:
 		return unpinning
 	}
 	return idle

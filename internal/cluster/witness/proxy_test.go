@@ -6,8 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// TestHold: a held pin outlasts the peer's return.
-func TestHold(t *testing.T) {
+func TestPinLastsWhilePeerIsDown(t *testing.T) {
 	const node, peer, term, ticks = 1, 2, 5, 10
 	p := NewProxy(Config{Node: node, Witness: 3, ElectionTicks: ticks, Leaving: func() bool { return false }})
 	v := View{Term: term, Leader: node, Synced: Entry{Term: term, Index: 7}, Peer: peer, Match: 7}
@@ -26,21 +25,10 @@ func TestHold(t *testing.T) {
 			}
 		}
 	}
-	run(true)
-	if p.Hold(term, true) {
-		t.Error("a pin is held that does not exist")
-	}
-	run(false)
-	if p.Hold(term-1, true) || !p.Hold(term, true) {
-		t.Fatal("the pin must be held in its own term only")
-	}
-	run(true)
-	if record.Pin != node {
-		t.Error("the held pin is gone")
-	}
-	p.Hold(term, false)
-	run(true)
-	if record.Pin != 0 {
-		t.Error("the released pin is still there")
+	for _, peerIsUp := range []bool{true, false, true} {
+		run(peerIsUp)
+		if pinned := record.Pin == node; pinned == peerIsUp {
+			t.Errorf("the peer is up: %v, and the record is %+v", peerIsUp, record)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -54,15 +53,6 @@ type ClusterConfig struct {
 	ForceNewCluster bool
 
 	PeerTLS endpoint.TLSConfig
-}
-
-// SetDefaults sets the fields that are empty and have a default.
-func (c *ClusterConfig) SetDefaults() {
-	c.InitialClusterState = cmp.Or(c.InitialClusterState, ClusterStateNew)
-	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultClusterToken)
-	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, clusterspec.DefaultHeartbeatInterval)
-	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, clusterspec.DefaultElectionTimeout)
-	c.SnapshotCount = cmp.Or(c.SnapshotCount, clusterspec.DefaultSnapshotCount)
 }
 
 // ImpliedPeerURL returns the URL of the machine h if a node with a token is given none, or else "".
