@@ -13,7 +13,7 @@ import (
 type Link struct {
 	Connections  atomic.Int64
 	RoundTrips   atomic.Int64 // how often the database has begun to answer
-	HistoryTrips atomic.Int64 // those on connections that use the history's table, from their login on
+	HistoryTrips atomic.Int64 // those on connections that only read the history, from their login on
 
 	proxy *proxy.Proxy
 }
@@ -30,9 +30,10 @@ func (l *Link) serve(c proxy.Conn, target string, delay time.Duration) {
 	const size = 256 << 10
 	l.Connections.Add(1)
 	time.Sleep(delay) // TCP's handshake
-	var asked, ofHistory atomic.Bool
+	var asked, ofHistory, ofSteps atomic.Bool
 	requests := proxy.Tap(size, func(request []byte) {
 		ofHistory.CompareAndSwap(false, bytes.Contains(request, []byte(".history ")) && bytes.Contains(request, []byte("WHERE")))
+		ofSteps.CompareAndSwap(false, bytes.Contains(request, []byte(".status "))) // the log's pool, which is busy with other work
 		asked.Store(true)
 	})
 	var uncounted int64
@@ -42,7 +43,7 @@ func (l *Link) serve(c proxy.Conn, target string, delay time.Duration) {
 		}
 		l.RoundTrips.Add(1)
 		uncounted++
-		if ofHistory.Load() {
+		if ofHistory.Load() && !ofSteps.Load() {
 			l.HistoryTrips.Add(uncounted)
 			uncounted = 0
 		}
