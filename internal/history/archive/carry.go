@@ -83,7 +83,7 @@ func (h *Carried) cut(ctx context.Context, v *View) error {
 		}
 		data, err := h.spool.add(func(values io.Writer) ([]byte, error) {
 			if s.packed && s.through < min(f.revision, f.restored.Compacted) { // nothing to cut
-				whole, err := v.get(ctx, s)
+				whole, err := v.blobs.Get(ctx, s.name())
 				if err == nil {
 					_, err = values.Write(whole)
 				}

@@ -35,6 +35,9 @@ func (v *View) newReader(ctx context.Context) *reader {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
+		if i := slices.IndexFunc(v.unsaved, func(u unsaved) bool { return u.segment == s }); i >= 0 {
+			return sliceOf(v.unsaved[i].data, offset, length), nil
+		}
 		if head := r.heads[s]; int64(len(head)) == s.bytes {
 			return sliceOf(head, offset, length), nil
 		}
@@ -45,7 +48,7 @@ func (v *View) newReader(ctx context.Context) *reader {
 			if err == nil {
 				return data, nil
 			}
-			if data, err = v.get(ctx, s); err != nil { // it may be in memory, on a standby, or split into rows
+			if data, err = v.blobs.Get(ctx, s.name()); err != nil { // it may be on a standby, or split into rows
 				return nil, err
 			}
 			whole = unsaved{segment: s, data: data}

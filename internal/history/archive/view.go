@@ -44,13 +44,6 @@ func (c contents) view(blobs Blobs, compacted int64) *View {
 	return &View{blobs: blobs, segments: segments, oldest: segments[0].after, compacted: compacted, restarted: restarted, gaps: c.gapsOf(segments)}
 }
 
-func (v *View) get(ctx context.Context, s segment) ([]byte, error) {
-	if i := slices.IndexFunc(v.unsaved, func(u unsaved) bool { return u.segment == s }); i >= 0 {
-		return v.unsaved[i].data, nil
-	}
-	return v.blobs.Get(ctx, s.name())
-}
-
 // Oldest is the compact revision that the data has together with the view.
 func (v *View) Oldest() int64 { return v.oldest }
 
