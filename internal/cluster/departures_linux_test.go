@@ -13,10 +13,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // register creates the Nodes of machines, and waits until the leader has recorded them.
@@ -75,7 +75,7 @@ func (m *machine) learnsOfRemoval() *machine {
 func (m *machine) endsAsRemoved() *machine {
 	m.t.Helper()
 	testaid.Eventually(m.t, m.ip+" stops", func() bool { return closed(m.ended) })
-	if !errors.Is(m.err, raftlog.ErrRemoved) {
+	if !errors.Is(m.err, eventlog.ErrRemoved) {
 		m.t.Fatalf("%s stops with %v", m.ip, m.err)
 	}
 	return m

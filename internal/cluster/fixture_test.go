@@ -16,6 +16,7 @@ import (
 	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/datadir"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
@@ -123,7 +124,7 @@ func start(t *testing.T, cfg embed.Config) (*testServer, *test.Hook) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.Close(); err != nil && !errors.Is(err, raftlog.ErrRemoved) && !errors.Is(err, raftlog.ErrInterrupted) {
+		if err := s.Close(); err != nil && !errors.Is(err, eventlog.ErrRemoved) && !errors.Is(err, raftlog.ErrInterrupted) {
 			t.Errorf("close: %v", err)
 		}
 	})

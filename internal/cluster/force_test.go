@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
@@ -67,7 +68,7 @@ func TestForceLeftOn(t *testing.T) {
 
 	// The old nodes cannot be forced as well; they stop, and keep their data.
 	refusedStart(t, forced(configs[1]), "running: n1 at")
-	if back, _ := start(t, configs[2]); !errors.Is(back.Wait(), raftlog.ErrRemoved) {
+	if back, _ := start(t, configs[2]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
 		t.Errorf("an old node ends with %v", back.Err())
 	}
 
@@ -300,7 +301,7 @@ func TestForceStopsUnknownLearner(t *testing.T) {
 	case <-testaid.Context(t).Done():
 		t.Fatal("the learner keeps running")
 	}
-	if err := old.Wait(); !errors.Is(err, raftlog.ErrRemoved) {
+	if err := old.Wait(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the learner ends with %v", err)
 	}
 	survivor.hasAll(t, 1, "acknowledged")

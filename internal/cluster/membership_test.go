@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
@@ -87,7 +88,7 @@ func TestClusterGrows(t *testing.T) {
 		t.Fatalf("MemberRemove: %v", err)
 	}
 	<-removed.Done()
-	if err := removed.Err(); !errors.Is(err, raftlog.ErrRemoved) {
+	if err := removed.Err(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the removed node ended with %v", err)
 	}
 	status, err := first.client.Status(ctx, first.Endpoint())
@@ -191,7 +192,7 @@ func TestClusterRemovesLeader(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatalf("the leader keeps running; MemberRemove: %v", removed)
 	}
-	if err := leader.Err(); !errors.Is(err, raftlog.ErrRemoved) {
+	if err := leader.Err(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the leader that was removed ended with %v", err)
 	}
 	if _, err := other.client.Put(ctx, "k", "2"); err != nil {
@@ -344,7 +345,7 @@ func TestJoinAdvice(t *testing.T) {
 		}
 		_, err = first.client.MemberRemove(testaid.Context(t), added.Member.ID)
 		testaid.Must(t, err)
-		if err := joined.Wait(); !errors.Is(err, raftlog.ErrRemoved) {
+		if err := joined.Wait(); !errors.Is(err, eventlog.ErrRemoved) {
 			t.Fatalf("the removed node ends with %v", err)
 		}
 	}

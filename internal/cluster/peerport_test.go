@@ -26,13 +26,13 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // TestClusterTLS: nodes recognize each other by certificates of one CA, and let
@@ -245,7 +245,7 @@ func TestRemovedNodeAtGate(t *testing.T) {
 	etcdtest.EnableUsers(t, nodes[0].client, "n2")
 	nodetest.CloseNodes(t, nodes...)
 	alone := readyNodes(t, forced(configs[0]))[0]
-	if back, _ := start(t, configs[1]); !errors.Is(back.Wait(), raftlog.ErrRemoved) {
+	if back, _ := start(t, configs[1]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
 		t.Errorf("a removed node ends with %v", back.Err())
 	}
 	nodetest.CloseNodes(t, alone)

@@ -14,10 +14,10 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // newStoppedTrio returns the machines of a cluster that has the key k.
@@ -160,7 +160,7 @@ func TestRecoveryStopsReturningNodes(t *testing.T) {
 	for _, m := range []*machine{b, c} {
 		m.start()
 		testaid.Eventually(t, "an old node stops", func() bool { return closed(m.ended) })
-		if !errors.Is(m.err, raftlog.ErrRemoved) || !strings.Contains(m.said(), "was recovered at") {
+		if !errors.Is(m.err, eventlog.ErrRemoved) || !strings.Contains(m.said(), "was recovered at") {
 			t.Fatalf("%s stops with %v", m.ip, m.err)
 		}
 	}

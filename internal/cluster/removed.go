@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -54,7 +55,7 @@ func checkRemoved(dir string) error {
 	marker := filepath.Join(dir, layout.Removed)
 	refusal := fmt.Errorf("%w. If the rest of the cluster is lost for good, run keelson join --recover here, or use --force-new-cluster. "+
 		"If a recovery has removed this node by mistake, stop the recovered node and keep its data, "+
-		"delete %s on each removed node, and start them", raftlog.ErrRemoved, marker)
+		"delete %s on each removed node, and start them", eventlog.ErrRemoved, marker)
 	return errors.Join(refusal, os.Truncate(marker, 0)) // the next start does not wait for an explanation
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
@@ -133,7 +134,7 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	case s.Code() == codes.Unimplemented:
 		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address)
 	case s.Code() == staysOutCode:
-		return response, advice.Tag(fmt.Errorf("%s: %w", s.Message(), raftlog.ErrRemoved), errFinal)
+		return response, advice.Tag(fmt.Errorf("%s: %w", s.Message(), eventlog.ErrRemoved), errFinal)
 	case errors.Is(err, rpctypes.ErrGRPCUnhealthy):
 		return response, advice.Tag(fmt.Errorf("%s: %s", address, s.Message()), raftlog.ErrUnhealthy)
 	default:

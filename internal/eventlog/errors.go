@@ -41,6 +41,9 @@ var (
 	// ErrNewer: a newer keelson has written the log. The log was not changed.
 	ErrNewer = errors.New("log: written by a newer keelson")
 
+	// ErrRemoved, an ErrFailed, ends the log of a node that its cluster has removed.
+	ErrRemoved = Sentinel("raft: this node was removed from the cluster", ErrFailed)
+
 	// ErrLost: a shared log has lost batches that it had acknowledged, as after a failover
 	// to a standby that lagged behind. The log can be opened again.
 	ErrLost = errors.New("log: acknowledged batches are lost")

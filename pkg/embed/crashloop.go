@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // beginRun records that the server is about to serve. A start that fails earlier sends no heartbeat, and so does not count.
@@ -34,7 +34,7 @@ func (s *Server) beginRun() {
 
 // endRun records how the server has ended. A removal is no crash: the node stays out, or starts again to rejoin.
 func (s *Server) endRun(cause error) {
-	if errors.Is(cause, raftlog.ErrRemoved) {
+	if errors.Is(cause, eventlog.ErrRemoved) {
 		cause = nil
 	}
 	s.run.End(cause)

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -44,7 +45,7 @@ func start(t *testing.T, cfg Config) (*Server, *test.Hook) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := s.Close(); err != nil && !errors.Is(err, raftlog.ErrRemoved) && !errors.Is(err, raftlog.ErrInterrupted) {
+		if err := s.Close(); err != nil && !errors.Is(err, eventlog.ErrRemoved) && !errors.Is(err, raftlog.ErrInterrupted) {
 			t.Errorf("close: %v", err)
 		}
 	})

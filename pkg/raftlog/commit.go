@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 // Raft does not sync the commit index: after a restart the leader tells it again. But a
@@ -171,6 +173,6 @@ func (l *Log) refusedBy(id uint64) bool {
 	if m, _ := members.Member(id); m.Learner && len(voters) == 2 && slices.Contains(voters, l.id) {
 		return false
 	}
-	l.stop(ErrRemoved)
+	l.stop(eventlog.ErrRemoved)
 	return true
 }

@@ -38,7 +38,7 @@ func (l *Log) stop(err error) {
 		final = fmt.Errorf("%w: %w", eventlog.ErrFailed, err)
 	}
 	if l.failed.CompareAndSwap(nil, &final) {
-		if !errors.Is(err, ErrReplaced) && !errors.Is(err, ErrRemoved) { // these are no failures
+		if !errors.Is(err, ErrReplaced) && !errors.Is(err, eventlog.ErrRemoved) { // these are no failures
 			l.logger.WithError(err).Error("the log has failed and takes no more requests")
 		}
 		l.end()

@@ -37,17 +37,7 @@ var (
 	ErrLearnerNotReady = errors.New("raft: the learner is not up to date yet")
 	ErrNotStarted      = errors.New("raft: too few voting nodes have ever been up: the cluster would lose its majority and could not write")
 	ErrUnhealthy       = errors.New("raft: too few nodes are up: the cluster would lose its majority and could not write")
-
-	// ErrRemoved, an eventlog.ErrFailed, ends the log of a node that its cluster has
-	// removed.
-	ErrRemoved error = removed{}
 )
-
-// removed is an eventlog.ErrFailed whose text does not speak of storage.
-type removed struct{}
-
-func (removed) Error() string        { return "raft: this node was removed from the cluster" }
-func (removed) Is(target error) bool { return target == eventlog.ErrFailed }
 
 // maxLearners is etcd's default of --max-learners.
 const maxLearners = 1
@@ -194,7 +184,7 @@ func (l *Log) PromoteMember(ctx context.Context, id uint64) error {
 	return l.changeMembers(ctx, raftpb.ConfChangeAddNode, id, func(m clusterspec.Member) clusterspec.Member { return m })
 }
 
-// RemoveMember removes node id for good; its node stops with ErrRemoved when it hears
+// RemoveMember removes node id for good; its node stops with eventlog.ErrRemoved when it hears
 // of it. A leader that is to remove itself hands over the leadership first, and returns
 // ErrNotLeader: if it stopped at once, nobody could tell the last one of two nodes that
 // the change is committed.
@@ -506,7 +496,7 @@ func (l *Log) applyChange(ctx context.Context, e *raftpb.Entry) error {
 	}
 	l.members.changes.settle(c.Request, refused)
 	if slices.Contains(members.Removed, l.id) {
-		return ErrRemoved
+		return eventlog.ErrRemoved
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/slowleader"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -90,7 +91,7 @@ func (n localNode) Leader() uint64 {
 
 func (n localNode) Removed(id uint64) error {
 	if slices.Contains(n.Log.Members().Removed, id) {
-		return ErrRemoved
+		return eventlog.ErrRemoved
 	}
 	return nil
 }

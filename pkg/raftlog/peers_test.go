@@ -329,5 +329,5 @@ func TestSilentNodeLearnsOfRemoval(t *testing.T) {
 	leader.peers.Remove(3) // from now on, no entry reaches it
 	testaid.Eventually(t, "the leader's streams have ended", func() bool { return removed.peers.HeardSince(1).IsZero() })
 	testaid.Must(t, leader.log.RemoveMember(t.Context(), 3))
-	testaid.Eventually(t, "the node stops", func() bool { return errors.Is(removed.log.Err(), raftlog.ErrRemoved) })
+	testaid.Eventually(t, "the node stops", func() bool { return errors.Is(removed.log.Err(), eventlog.ErrRemoved) })
 }

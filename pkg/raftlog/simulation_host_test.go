@@ -30,7 +30,7 @@ type host struct {
 	w        *world
 	id       uint64
 	founders []clusterspec.Member // Options.Members
-	removed  bool                 // it has stopped with ErrRemoved, and is never started again
+	removed  bool                 // it has stopped with eventlog.ErrRemoved, and is never started again
 	access   access               // to the witness
 	ailment  ailment
 	*process // the newest one
@@ -317,7 +317,7 @@ func (h *host) applyNext() {
 		case errors.Is(err, errLeaving):
 			h.w.logf("%d is leaving", h.id)
 			return
-		case errors.Is(err, ErrRemoved):
+		case errors.Is(err, eventlog.ErrRemoved):
 			h.exit()
 			return
 		}

@@ -384,7 +384,7 @@ func TestRemoveLeader(t *testing.T) {
 			t.Fatalf("RemoveMember: %v", err)
 		}
 		<-leader.Failed()
-		if err := leader.Err(); !errors.Is(err, raftlog.ErrRemoved) {
+		if err := leader.Err(); !errors.Is(err, eventlog.ErrRemoved) {
 			t.Errorf("the node that was removed ended with %v", err)
 		}
 		net.set(id, nil)

@@ -435,7 +435,7 @@ func (s *sim) apply(n *simNode, e *raftpb.Entry) bool {
 		s.sayf("%d needs nothing up to %d for a restart", n.id, marked)
 		n.marked = marked
 	}
-	if errors.Is(err, ErrRemoved) {
+	if errors.Is(err, eventlog.ErrRemoved) {
 		s.settle()
 		s.stop(n)
 		return false
@@ -456,7 +456,7 @@ func (s *sim) again(n *simNode) {
 }
 
 func (s *sim) stop(n *simNode) {
-	s.sayf("%d stops: %v", n.id, ErrRemoved)
+	s.sayf("%d stops: %v", n.id, eventlog.ErrRemoved)
 	s.must(n.log.Close())
 	n.log = nil
 }

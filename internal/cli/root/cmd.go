@@ -26,8 +26,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // Exit codes.
@@ -88,7 +88,7 @@ func report(err error, stderr io.Writer) int {
 	if _, logged := errors.AsType[*cli.LoggedError](err); !logged {
 		fmt.Fprintln(stderr, "keelson:", err)
 	}
-	if errors.Is(err, raftlog.ErrRemoved) {
+	if errors.Is(err, eventlog.ErrRemoved) {
 		return exitRemoved
 	}
 	if errors.Is(err, cli.ErrUnchecked) {

@@ -24,9 +24,9 @@ import (
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/embed"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, " +
@@ -46,7 +46,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), c.Server.Host, urls)
 	err := run(ctx, c, prepare, note)
 	switch {
-	case errors.Is(err, raftlog.ErrRemoved):
+	case errors.Is(err, eventlog.ErrRemoved):
 		note.End(advice.Hint(err, ". After a recovery, this node may have newer writes than the cluster: "+
 			"keelson join --rejoin --dry-run compares them. To set them aside and add the node again, run keelson join --rejoin"))
 	case errors.Is(err, clusterspec.ErrInherited):
@@ -164,7 +164,7 @@ func (p process) serve(ctx context.Context) error {
 		p.restore()
 		p.log.Info("stopping after in-flight requests finish; a second signal stops at once")
 	}
-	if ctx.Err() != nil || !errors.Is(server.Err(), raftlog.ErrRemoved) { // systemd would kill a process that starts again
+	if ctx.Err() != nil || !errors.Is(server.Err(), eventlog.ErrRemoved) { // systemd would kill a process that starts again
 		notify(p.log, daemon.SdNotifyStopping)
 	}
 	if err := server.Close(); err != nil {
@@ -179,7 +179,7 @@ func (p process) explain(ctx context.Context, err error, what string) error {
 	if sources := p.sources(err); len(sources) > 0 && errors.Is(err, embed.ErrConfig) {
 		return fail(p.log.WithField("settings", strings.Join(sources, "; ")), err, what)
 	}
-	if !errors.Is(err, raftlog.ErrRemoved) {
+	if !errors.Is(err, eventlog.ErrRemoved) {
 		return fail(p.log, err, what)
 	}
 	if dir, _, _ := p.config.Data(); ctx.Err() == nil && layout.AwaitsReason(dir) {

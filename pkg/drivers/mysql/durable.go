@@ -34,12 +34,12 @@ func (in *Inspector) keepDurable(ctx context.Context) error {
 	var newest int64
 	var noBinlog bool
 	if err := sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&newest, &noBinlog); err != nil {
-		return in.inspector.IfTransient(err)
+		return in.IfTransient(err)
 	}
 	// This is conn.showsEarly for a reader's connection, which has not read the settings.
 	if !noBinlog {
 		if err := sqllog.Ask(ctx, in.inspector, showSemiSync).Scan(new(string), new(string)); err != nil {
-			return in.inspector.IfTransient(err)
+			return in.IfTransient(err)
 		}
 	}
 	return in.KeepDurable(ctx, newest, func(ctx context.Context) (sqllog.Witness, error) {

@@ -39,7 +39,7 @@ func (in *Inspector) keepDurable(ctx context.Context) error {
 		return nil
 	}
 	if err := sqllog.Ask(ctx, in.inspector, selectPrimary).Scan(&through, &replicated); err != nil {
-		return in.inspector.IfTransient(err)
+		return in.IfTransient(err)
 	}
 	if sqllog.Ask(ctx, in.inspector, selectUnmarked).Scan(&unmarked) == nil && unmarked && !replicated {
 		return nil // every append has waited for the disk before it became visible
