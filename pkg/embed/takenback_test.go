@@ -29,15 +29,15 @@ func TestDeletionTakenBack(t *testing.T) {
 
 	deleted, err := c.Delete(ctx, "key")
 	testaid.Must(t, err)
-	testaid.Must(t, errorOf(c.Compact(ctx, deleted.Header.Revision)))
+	testaid.Must(t, errorOf(c.Compact(ctx, deleted.Header.Revision, clientv3.WithCompactPhysical()))) // it outlasts the reload
 	db, err := sql.Open(s.driver, s.dsn)
 	testaid.Must(t, err)
 	defer db.Close()
-	testaid.Eventually(t, "both versions are deleted", func() bool {
-		var versions int
-		testaid.Must(t, db.QueryRowContext(ctx, "SELECT count(value) FROM keelson.log").Scan(&versions))
-		return versions == 0
-	})
+	var versions int
+	testaid.Must(t, db.QueryRowContext(ctx, "SELECT count(value) FROM keelson.log").Scan(&versions))
+	if versions != 0 {
+		t.Errorf("%d versions are left", versions)
+	}
 	got, err := c.Get(ctx, "key")
 	if err != nil || got.Count != 0 || got.Header.Revision != deleted.Header.Revision {
 		t.Errorf("afterwards: %v, %v", got, err)

@@ -2,10 +2,13 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // kvServer is the gRPC KV service. Range and RangeStream are in range.go.
@@ -83,13 +86,12 @@ func (s *kvServer) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 // Compact waits as long as the client does if the compaction is physical: that may take
 // long in a large store.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
-	if r.Physical {
-		resp, err := callStore(ctx, s.Server, Store.Compact, r)
-		return respond(ctx, s.Server, resp, err)
-	}
 	bounded, cancel := s.withWriteTimeout(ctx)
 	defer cancel()
-	resp, err := callWrite(bounded, s.Server, Store.Compact, r)
+	resp, err := callWrite(bounded, s.Server, Store.Compact, &pb.CompactionRequest{Revision: r.Revision})
+	if err == nil && r.Physical {
+		err = s.awaitDeletion(ctx, r.Revision)
+	}
 	return respond(ctx, s.Server, resp, err)
 }
 
@@ -100,9 +102,23 @@ func awaitDeleted(ctx context.Context, s *Server, req any) error {
 	if !r.Physical {
 		return nil
 	}
-	g, err := s.data.Serving(ctx)
-	if err == nil {
-		err = g.Store.Deleted(ctx, r.Revision)
+	return toStatus(ctx, s.awaitDeletion(ctx, r.Revision))
+}
+
+// awaitDeletion waits until the records that a compaction frees are deleted. If the data is opened again, the next
+// generation continues that work.
+func (s *Server) awaitDeletion(ctx context.Context, revision int64) error {
+	for {
+		g, err := s.data.Serving(ctx)
+		if err != nil {
+			return err
+		}
+		if s.lostSinceArrival(ctx) { // the compaction itself may be gone
+			return errLostWrites
+		}
+		err = g.Store.Deleted(ctx, revision)
+		if !errors.Is(err, store.ErrStopped) || !s.awaitAttempt(ctx) {
+			return err
+		}
 	}
-	return toStatus(ctx, err)
 }
