@@ -1,6 +1,7 @@
 package mysql_test
 
 import (
+	"context"
 	"database/sql"
 	"errors"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	driver "github.com/go-sql-driver/mysql"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 	"github.com/keelson-io/keelson/pkg/drivers/mysql"
 )
@@ -84,4 +86,17 @@ func hasBinlog(t *testing.T) (on bool) {
 		t.Fatal(err)
 	}
 	return on
+}
+
+// TestInterruptedProofFails: a snapshot whose first check gets no answer must not pass for that of a replica, which needs no proof.
+func TestInterruptedProofFails(t *testing.T) {
+	sharedtest.AppendPut(t, suite.Opened(t, t.Name()), &eventlog.Head{}, "a")
+	in, err := mysql.Inspect(t.Context(), url(t, t.Name()), sharedtest.Quiet())
+	testaid.Must(t, err)
+	defer in.Close()
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if err := in.ProveDurable(expired); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want the check's error", err)
+	}
 }

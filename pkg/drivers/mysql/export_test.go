@@ -51,3 +51,6 @@ func (l *Log) EndDeadSessions(ctx context.Context) error {
 	_, err := pool{l}.EndDeadSessions(ctx)
 	return err
 }
+
+// ProveDurable is what an offline snapshot does before it reads.
+func (in *Inspector) ProveDurable(ctx context.Context) error { return in.keepDurable(ctx) }

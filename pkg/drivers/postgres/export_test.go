@@ -110,3 +110,6 @@ func OpenReadOnly(ctx context.Context, url string) (*sqllog.SnapshotLog, error) 
 	}
 	return &sqllog.SnapshotLog{Reads: in}, nil
 }
+
+// ProveDurable is what an offline snapshot does before it reads.
+func (in *Inspector) ProveDurable(ctx context.Context) error { return in.keepDurable(ctx) }

@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -149,4 +150,17 @@ func TestNeedlessFlushEnds(t *testing.T) {
 	testaid.Must(t, err)
 	testaid.Must(t, log.Pipeline().Await(t.Context(), batch))
 	testaid.Eventually(t, "the flush has ended", func() bool { return log.Flushes() == 0 })
+}
+
+// TestInterruptedProofFails: a snapshot whose first check gets no answer must not pass for that of a replica, which needs no proof.
+func TestInterruptedProofFails(t *testing.T) {
+	sharedtest.AppendPut(t, suite.Opened(t, t.Name()), &eventlog.Head{}, "a")
+	in, err := postgres.Inspect(t.Context(), url(t, t.Name()), sharedtest.Quiet())
+	testaid.Must(t, err)
+	defer in.Close()
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if err := in.ProveDurable(expired); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want the check's error", err)
+	}
 }
