@@ -57,7 +57,7 @@ func (v Visitor) Look(ctx context.Context, own, peerURLs []string) (view cluster
 		}
 	}
 	if view.Leader.ID != 0 {
-		shared, _ := n.callAny(ctx, view.Leader.PeerURLs, methodSettings, profile{}) // an earlier release has none
+		shared, _ := n.callAny(ctx, view.Leader.PeerURLs, methodSettings, profile{}) // only a cluster with a token has them
 		view.Settings = shared.Settings
 	} else if view.Own.ID != 0 && view.Damage == nil {
 		err = n.compareLogs(ctx, &view, seen.of(stored))
