@@ -124,7 +124,7 @@ func (f formation) isSelf(m clusterspec.Member) bool {
 
 // awaitedBy returns this node's ID if it was added to p's cluster as the second voter and has never
 // been up, or else 0. That cluster has no leader until this node takes the ID. See askMembers for why
-// p's answer is certain.
+// p's answer is certain. Only while p replays its log can it be outdated, and p then refuses this node's messages.
 func (f formation) awaitedBy(p profile) uint64 {
 	if voters := votersOf(p.Members); len(voters) == 2 && hasMember(voters, p.ID) {
 		if m := without(voters, p.ID)[0]; m.Name == "" && !hasBeenUp(m) && f.isSelf(m) {

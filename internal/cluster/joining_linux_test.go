@@ -28,6 +28,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
@@ -494,6 +495,12 @@ func TestJoinAfterMemberAdd(t *testing.T) {
 	oneCluster("k", a, b.join(a).start())
 	b.wipe()
 	leaderless()
+	// If b asked during a's replay, it would take its ID, and stop when a refuses its first message.
+	client := etcdtest.Connect(t, clientv3.Config{Endpoints: a.cfg.ListenClientURLs})
+	testaid.Eventually(t, "a has replayed b's name", func() bool {
+		list, err := client.MemberList(testaid.Context(t), clientv3.WithSerializable())
+		return err == nil && len(list.Members) == 2 && list.Members[0].Name != "" && list.Members[1].Name != ""
+	})
 	b.start().waits("has no leader")
 }
 
