@@ -191,7 +191,7 @@ func TestDropInRollingUpdate(t *testing.T) {
 		l := &ledger{revisions: map[string]int64{}}
 		for round := range 2 {
 			before, after := fmt.Sprint("kine", round), fmt.Sprint("keelson", round)
-			old := n.launch(t, realKine)
+			old := n.launch(t, realKine, "--datastore-max-open-connections=20") // as docs/kine.md advises
 			oldClient := old.await(t)
 			l.verify(t, oldClient)
 			stops := []func(){l.load(t, oldClient, before)}
@@ -211,7 +211,12 @@ func TestDropInRollingUpdate(t *testing.T) {
 			}
 			harness.Eventually(t, "keelson acknowledges writes", func() bool { return l.count(after) >= 50 })
 			if n.file == "" {
-				if _, err := oldClient.Get(t.Context(), "/registry/health"); err == nil || l.create(t.Context(), oldClient, before) == nil {
+				briefly := func() context.Context { // once kine has leaked its connections, it does not answer
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					t.Cleanup(cancel)
+					return ctx
+				}
+				if _, err := oldClient.Get(briefly(), "/registry/health"); err == nil || l.create(briefly(), oldClient, before) == nil {
 					t.Error("kine still reads or writes")
 				}
 			}

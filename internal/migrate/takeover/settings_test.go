@@ -117,7 +117,7 @@ func TestFenceWarnsOfLeak(t *testing.T) {
 		_, _, err := e.Take(t.Context(), log, nil)
 		return err
 	}))
-	if !strings.Contains(said.String(), "leaks one database connection per second") {
+	if !strings.Contains(said.String(), "leaks database connections") {
 		t.Errorf("no warning: %s", &said)
 	}
 }

@@ -202,7 +202,7 @@ func (i importer) fence(ctx context.Context) error {
 		}
 		// kine does not release the connection on which it fails to prepare its poll.
 		i.log.Warn("taking over from kine: any kine that still runs on this data fails from now on. " +
-			"Stop it now: it leaks one database connection per second, up to its --datastore-max-open-connections")
+			"Stop it now: it leaks database connections, up to its --datastore-max-open-connections")
 	}
 	return i.table.seed(ctx)
 }
