@@ -24,8 +24,8 @@
 // Nothing is really synced: the directory may be on any file system, and the tests are
 // fast. The Disk does not see what the program does without SQLite (renames, its lock
 // file). If SQLite opens a file that the Disk does not know, its content counts as
-// durable. This is also true of a file that the program has written to between
-// [Disk.Restart] and SQLite's opening of it.
+// durable. This is also true of a file that the program has written to after
+// [Disk.Restart], before SQLite has changed it.
 package faultvfs
 
 import (
@@ -178,7 +178,7 @@ type Disk struct {
 	broken             bool  // mu; a lasting fault has happened
 	fired              bool  // mu; the fault has happened
 
-	restarted map[string]bool // mu; files that SQLite has not opened since Restart
+	restarted map[string]bool // mu; files that SQLite has not changed since Restart
 }
 
 // New puts a Disk under the files of dir, which must be absolute, until Remove. Install
@@ -325,6 +325,7 @@ func (d *Disk) do(op Op, perform func(Op) int32, restore func([]byte)) int32 {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	delete(d.restarted, op.Name)
 	if d.broken || len(d.trace) == d.failAt {
 		d.fired = true
 		d.broken = d.lasting
@@ -368,10 +369,10 @@ func (d *Disk) meet(name string) error {
 		if !d.restarted[name] {
 			return nil
 		}
-		delete(d.restarted, name)
 		if info, err := os.Stat(path); err != nil || info.ModTime().Equal(untouched) {
 			return err
 		}
+		delete(d.restarted, name)
 	}
 	content, err := os.ReadFile(path)
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/keelson-io/keelson/internal/base/durable"
 )
 
 // openDB opens a database in WAL mode, on a Disk under a new directory.
@@ -179,5 +181,44 @@ func TestStale(t *testing.T) {
 		if f := s.names["f"]; !bytes.Equal(f.durable, f.seen) {
 			t.Fatal("written again and synced, it is not on the disk")
 		}
+	}
+}
+
+// TestRewriteAfterRead: the Disk sees that the program has rewritten a file, even if SQLite
+// has read the file since the restart. It never takes SQLite's own writes for such a rewrite.
+func TestRewriteAfterRead(t *testing.T) {
+	d, _ := openDB(t)
+	if err := d.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	adopted := func() bool {
+		t.Helper()
+		before := d.Len()
+		if err := d.meet("db-wal"); err != nil {
+			t.Fatal(err)
+		}
+		return d.Len() > before
+	}
+	if adopted() {
+		t.Error("a file that nobody has written to counts as durable")
+	}
+	if err := durable.Rewrite(filepath.Join(d.dir, "db-wal")); err != nil {
+		t.Fatal(err)
+	}
+	if !adopted() {
+		t.Error("the rewritten file does not count as durable")
+	}
+
+	if err := d.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	d.do(Op{Kind: Truncate, Name: "db-wal"}, func(Op) int32 {
+		if err := os.Truncate(filepath.Join(d.dir, "db-wal"), 0); err != nil {
+			t.Error(err)
+		}
+		return sqlite3.SQLITE_OK
+	}, nil)
+	if adopted() {
+		t.Error("SQLite's own change counts as durable")
 	}
 }
