@@ -38,6 +38,7 @@ type AccessFlags struct {
 	WithoutAuth   bool
 	SkipHashCheck bool
 	Unpack        bool // read zipped and gzipped snapshots
+	WithHistory   bool // stored data is read together with its retained history
 }
 
 // secondFlags are the credentials for the second server.
@@ -129,7 +130,11 @@ func (a *AccessFlags) openLocation(ctx context.Context, cmd Caller, p Location, 
 	switch p.Kind {
 	case KindData:
 		defer p.StartWait(ctx).End()
-		return p.Data.Source(ctx, driver.SourceOptions{Aside: a.TempDir, Logger: QuietLogger(cmd)})
+		opt := driver.SourceOptions{Aside: a.TempDir, Logger: QuietLogger(cmd)}
+		if a.WithHistory {
+			opt.History = p.Data.History()
+		}
+		return p.Data.Source(ctx, opt)
 	case KindKine:
 		defer p.StartWait(ctx).End()
 		return a.openKine(ctx, p)

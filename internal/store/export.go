@@ -38,6 +38,20 @@ func (s *Store) Export(ctx context.Context) (*Export, error) {
 	return s.newExport(scan, st), nil
 }
 
+// ExportSince is Export as if no compaction had followed the one at revision, provided that the index still has all that the later
+// ones free. A store that has never run has it unless the log has deleted some of it.
+func (s *Store) ExportSince(ctx context.Context, revision int64) (*Export, error) {
+	scan, st, err := s.scan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	earlier := *st
+	if revision < st.compacted && st.intact(revision, nil) { // not across a gap, which only the history can mark
+		earlier.compacted = revision
+	}
+	return s.newExport(scan, &earlier), nil
+}
+
 func (s *Store) newExport(scan eventlog.Scan, st *state) *Export {
 	e := &Export{scan: scan, values: s.values, state: mvcc.State{Revision: st.revision, Compacted: max(st.compacted, 0), Auth: st.auth}}
 	st.leases.Ascend("", func(g grant) bool {

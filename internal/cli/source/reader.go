@@ -100,7 +100,9 @@ func (o *Reader) openReader(ctx context.Context, from part, second bool) (past.R
 	if at.Kind == cli.KindServer {
 		return o.openServer(ctx, at, second, cli.ElectionWait)
 	}
-	src, err := o.flags.Access.Open(ctx, o.cmd, at, second)
+	access := o.flags.Access
+	access.WithHistory = !o.flags.StoredOnly
+	src, err := access.Open(ctx, o.cmd, at, second)
 	if errors.Is(err, kine.ErrRunning) {
 		err = fmt.Errorf("%w, or read the running server by its address, such as --from=%s", err, cli.DefaultServer)
 	}

@@ -32,6 +32,22 @@ func NewView(ctx context.Context, blobs Blobs, compacted int64) (*View, error) {
 	return c.view(blobs, compacted), nil
 }
 
+// LastCompaction returns the revision of the last compaction that the history has kept whole. It is 1, at which a compaction frees
+// nothing, if the history has finished none yet, and 0 if there is no history.
+func LastCompaction(ctx context.Context, blobs Blobs) (int64, error) {
+	c, err := read(ctx, blobs)
+	if err != nil || len(c.notes)+len(c.segments) == 0 {
+		return 0, err
+	}
+	revision := int64(1)
+	for _, s := range slices.Concat(c.replaced, c.segments) {
+		if s.number <= c.finished() {
+			revision = max(revision, s.through)
+		}
+	}
+	return revision, nil
+}
+
 func (c contents) view(blobs Blobs, compacted int64) *View {
 	if newest := c.newest(); len(c.segments) == 0 || newest.through < compacted || newest.number < c.finished() {
 		return &View{oldest: compacted, restarted: len(c.segments) > 0}

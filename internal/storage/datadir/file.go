@@ -54,7 +54,7 @@ func (c databaseCopy) Source(ctx context.Context, opt driver.SourceOptions) (sna
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", c, err), work.Remove())
 	}
-	src, err := datalog.NewSource(ctx, log, opt.Logger)
+	src, err := datalog.NewSource(ctx, log, opt.History, opt.Logger)
 	if err != nil {
 		return nil, errors.Join(err, work.Remove())
 	}

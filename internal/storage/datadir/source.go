@@ -47,7 +47,7 @@ func (p Place) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.S
 	if err != nil {
 		return nil, durable.Explain(err, dir)
 	}
-	src, err := datalog.NewSource(ctx, log, opt.Logger)
+	src, err := datalog.NewSource(ctx, log, opt.History, opt.Logger)
 	if err != nil {
 		return nil, err
 	}

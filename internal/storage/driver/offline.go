@@ -48,4 +48,7 @@ type SourceOptions struct {
 	Aside snapshot.Aside
 	// Retired allows data that was handed back to kine, which may be the last copy.
 	Retired bool
+	// History, if set, will be read together with the source. A compaction that it has not kept yet is then left out, so that
+	// no version falls between the two.
+	History archive.Blobs
 }

@@ -142,7 +142,7 @@ func NewSource(ctx context.Context, in *Inspector, opt driver.SourceOptions) (sn
 	if !in.log.Hosts.HasChoice() && in.queryRow(ctx, in.log.SQL.Replica).Scan(&replica) == nil && replica {
 		LogWarnings(opt.Logger, []string{"reading from a read-only database host, which may lack the newest writes: for current data, use the primary"})
 	}
-	return newLogSource(ctx, &SnapshotLog{Reads: in}, opt.Logger)
+	return newLogSource(ctx, &SnapshotLog{Reads: in}, opt)
 }
 
 // checkLookup finds a batch as servers do. That needs a column and an index that the check of the rows does not.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/sirupsen/logrus"
-
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/snapshot"
@@ -41,9 +39,9 @@ type Snapshot interface {
 
 // newLogSource returns the data of r. The source owns r: its Close closes r, and so does an
 // error of newLogSource.
-func newLogSource(ctx context.Context, r *SnapshotLog, logger *logrus.Entry) (snapshot.Source, error) {
+func newLogSource(ctx context.Context, r *SnapshotLog, opt driver.SourceOptions) (snapshot.Source, error) {
 	used := r.Reads.InUse(ctx)
-	src, err := datalog.NewSource(ctx, r, logger)
+	src, err := datalog.NewSource(ctx, r, opt.History, opt.Logger)
 	if !used {
 		return src, advice.Tag(err, driver.ErrIdle)
 	} else if err != nil { // a restore must know this of damaged data, too
