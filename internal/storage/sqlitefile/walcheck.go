@@ -225,7 +225,8 @@ func (w *WALScanner) Next(frame []byte, offset int64) (damaged bool) {
 //   - A frame of another origin fits in all but one of 8 bytes. The probability is below
 //     2^-40.
 //   - A frame lacks exactly one sector. In its place is a sector from an earlier use of
-//     the file, at least walTarget bytes of log before, which differs only in that byte.
+//     the file, at least walTarget bytes of log before, which differs only in that byte,
+//     or only in the highest bytes of words: those reach just 16 bits of the checksum.
 //     It would have to belong to the same page, and be at the same place by chance. The
 //     pages that change least (the row of kept, a pointer map) change in several bytes
 //     over so many transactions.

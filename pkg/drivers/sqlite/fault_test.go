@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/space"
+	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -520,8 +522,8 @@ func cut(ops []faultvfs.Op, m model, dir string, random *rand.Rand) error {
 
 // likeDamage handles an Open that refused the WAL in dir because a single byte of a frame
 // looks damaged. It returns nil if a power cut or a failed write has left only that byte
-// as it was. In this script the WAL starts over so soon that an earlier page can be that
-// similar.
+// as it was, or only bytes that the checksum cannot tell from one. In this script the WAL
+// starts over so soon that an earlier page can be that similar.
 func likeDamage(err error, dir string, state *faultvfs.State) error {
 	at := strings.Index(fmt.Sprint(err), ", at offset ")
 	if !errors.Is(err, eventlog.ErrCorrupt) || at < 0 {
@@ -535,7 +537,10 @@ func likeDamage(err error, dir string, state *faultvfs.State) error {
 	if readErr != nil {
 		return errors.Join(err, readErr)
 	}
-	const frameSize = 24 + 4096
+	const frameSize = sqlitefile.FrameSize
+	if offByTopBytes(wal, offset) {
+		return nil
+	}
 	for _, meant := range state.Meant(layout.Database + "-wal") {
 		n := 0
 		for i := offset; i < min(offset+frameSize, len(wal), len(meant)); i++ {
@@ -548,6 +553,17 @@ func likeDamage(err error, dir string, state *faultvfs.State) error {
 		}
 	}
 	return err
+}
+
+// offByTopBytes reports whether the frame at offset has a wrong checksum, but only in the highest byte of its two words.
+func offByTopBytes(wal []byte, offset int) bool {
+	before := wal[24:]
+	if offset > sqlitefile.WALHeader {
+		before = wal[offset-sqlitefile.FrameSize+16:]
+	}
+	frame := wal[offset:][:sqlitefile.FrameSize]
+	sum, stored := sqlitefile.NewWALScanner(wal).AddFrame(sqlitefile.StoredSum(before), frame).Bytes(), frame[16:24]
+	return !bytes.Equal(sum, stored) && bytes.Equal(sum[1:4], stored[1:4]) && bytes.Equal(sum[5:], stored[5:])
 }
 
 // refuses makes sure that a log which has returned err reports that it has failed, and
