@@ -58,7 +58,9 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 		testaid.Must(t, err)
 		return n
 	}
-	pagesPerWrite := func() int {
+	// Polls repeat the statements of a read, and a slow machine makes more of them. They are the calls beyond a multiple of writes.
+	pagesWithoutPolls := fmt.Sprintf("shared_blks_hit * CASE WHEN calls > %d THEN calls - calls %% %[1]d ELSE calls END / calls", writes)
+	pages := func() int {
 		p.query("SELECT pg_stat_statements_reset()::text")
 		for range writes {
 			position++
@@ -69,11 +71,13 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 			wantHead(t, reader, batch.Position())
 			settled(t, reader.Log, batch.Base)
 		}
-		return statistic("shared_blks_hit", "%") / writes
+		return statistic(pagesWithoutPolls, "%")
 	}
-	first := pagesPerWrite()
-	pagesPerWrite()
-	if growth := (pagesPerWrite() - first) * 1000 / (2 * writes); growth > 45 {
+	first, last := pages(), 0
+	for range 1000 / writes { // indexes grow by whole pages, so a shorter span is imprecise
+		last = pages()
+	}
+	if growth := (last - first) / writes; growth > 45 {
 		t.Errorf("a write and a read touch %d more pages after each 1000 writes", growth)
 	}
 	if raised := statistic("calls", "%raised AS%"); direct && raised > writes/2 {
