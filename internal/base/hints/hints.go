@@ -34,3 +34,6 @@ const (
 	SaveAndRestore = "save the data with keelson snapshot save --offline, and restore it into a new schema or database"
 	GrantRights    = `grant this role the privileges under "Rights" in docs/postgres.md`
 )
+
+// PlaintextDatabase follows the error of a database that offers no TLS. Its argument is the URL's parameter that accepts this.
+const PlaintextDatabase = ": turn TLS on in the database. To send all data unencrypted, add %s to its URL, or --allow-plaintext in kine mode"

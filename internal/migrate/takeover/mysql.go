@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
+	"github.com/keelson-io/keelson/internal/storage/mysqltls"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -49,6 +50,8 @@ func parseMySQL(dsn string, opt Options) (Endpoint, error) {
 		params.Set("ssl-mode", "REQUIRED")
 		if !opt.SkipVerify {
 			params.Set("ssl-mode", "VERIFY_IDENTITY")
+		}
+		if !opt.SkipVerify && opt.CAFile != "" {
 			params.Set("ssl-ca", opt.CAFile)
 		}
 	}
@@ -80,6 +83,7 @@ func (m mysqlServer) connect(ctx context.Context, create bool) (*connection, err
 		}
 		config.TLS = secure.Clone()
 	}
+	mysqltls.Require(config)
 	config.DBName, config.Passwd = cmp.Or(config.DBName, defaultDatabase), cmp.Or(config.Passwd, os.Getenv("MYSQL_PWD"))
 	config.Timeout = cmp.Or(config.Timeout, 5*time.Second)
 	config.Logger = &mysql.NopLogger{} // its errors are returned as well
@@ -111,7 +115,7 @@ func (m mysqlServer) connect(ctx context.Context, create bool) (*connection, err
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("MySQL: %w", err), db.Close())
+		return nil, errors.Join(fmt.Errorf("MySQL: %w", mysqltls.Explain(err)), db.Close())
 	}
 	return &connection{
 		table:  table{db, &mysqlDialect},

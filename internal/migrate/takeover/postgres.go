@@ -147,7 +147,7 @@ func (p postgres) connect(ctx context.Context, create bool) (*connection, error)
 		err = db.QueryRowContext(ctx, selectStray, own).Scan(&stray)
 	}
 	if err != nil { // the driver's message has one line for each address
-		return nil, errors.Join(fmt.Errorf("PostgreSQL: %s", strings.Join(strings.Fields(err.Error()), " ")), db.Close())
+		return nil, errors.Join(fmt.Errorf("PostgreSQL: %s", strings.Join(strings.Fields(libpq.ExplainNoTLS(err).Error()), " ")), db.Close())
 	}
 	if schema != first { // a starting kine would create a table in the first schema, but a running one still uses this one
 		return nil, errors.Join(refusef("the table kine is in the schema %[1]q, not in %[2]q, where the search_path begins, so it may be another cluster's. "+

@@ -114,13 +114,10 @@ func (u URL) Host() string {
 }
 
 // Loopback reports whether only this machine can reach the URL.
-func (u URL) Loopback() bool {
-	if u.Network() == "unix" || u.Host() == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(u.Host())
-	return ip != nil && ip.IsLoopback()
-}
+func (u URL) Loopback() bool { return u.Network() == "unix" || IsLoopback(u.Host()) }
+
+// IsLoopback reports whether host, a name or an IP address, means this machine wherever it is used.
+func IsLoopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // Wildcard reports whether the URL stands for all addresses of the machine,
 // so that a client cannot connect to it as it is written.

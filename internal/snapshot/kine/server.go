@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-io/keelson/internal/net/lookup"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/libpq"
+	"github.com/keelson-io/keelson/internal/storage/mysqltls"
 	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 )
 
@@ -176,7 +177,7 @@ func (s *Source) openPostgres(ctx context.Context, raw string, opt Options) erro
 	var standby bool
 	if err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery()").Scan(&standby); err != nil {
 		// The driver's message has one line for each address.
-		return errors.Join(fmt.Errorf("PostgreSQL of kine: %s", strings.Join(strings.Fields(err.Error()), " ")), db.Close())
+		return errors.Join(fmt.Errorf("PostgreSQL of kine: %s", strings.Join(strings.Fields(libpq.ExplainNoTLS(err).Error()), " ")), db.Close())
 	}
 	if standby {
 		return errors.Join(errors.New("PostgreSQL of kine: this is a standby, which may lack the last writes: use the primary"), db.Close())
@@ -205,6 +206,7 @@ func (s *Source) openMySQL(ctx context.Context, dsn string, opt Options) error {
 	if opt.TLS != nil {
 		config.TLS = opt.TLS.Clone() // as in kine, this replaces the settings in the URL
 	}
+	mysqltls.Require(config)
 	config.AllowNativePasswords = config.AllowNativePasswords && !fips140.Enforced() // or SHA-1 panics
 	config.DialFunc = new(lookup.Dialer).DialContext
 	if err := lookup.Await(ctx, config.Addr); err != nil {
@@ -234,7 +236,7 @@ func (s *Source) openServer(ctx context.Context, db *sql.DB, others, setPatience
 		}
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("datastore of kine: %w", err), db.Close())
+		return errors.Join(fmt.Errorf("datastore of kine: %w", mysqltls.Explain(err)), db.Close())
 	}
 	s.inUse = sessions > 0
 	if err = s.begin(ctx, db, snapshotOnly); err == nil {

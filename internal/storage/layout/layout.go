@@ -36,7 +36,7 @@ const (
 	LessorTerm     = Database + ".copy-term"  // no copy: older releases delete such names, which shows that one has run
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
-	Retentions     = "longer-retentions"      // the retentions of backups that a single server has had above their defaults
+	Retentions     = "longer-retentions"      // the backups and the history that a single server has had, and its longer retentions
 	LastDatastore  = "last-datastore"         // the shared database that the server has used, so that it refuses to start without that data
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
 	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated

@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/keelson-io/keelson/internal/base/smallfile"
+	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/lookup"
 )
 
@@ -125,6 +126,9 @@ func (u *URL) collect() (_ settings, found service, err error) {
 	if strings.HasPrefix(os.Getenv("PGREQUIRESSL"), "1") { // the predecessor of PGSSLMODE
 		s["sslmode"] = cmp.Or(s["sslmode"], os.Getenv("PGSSLMODE"), "require")
 	}
+	if ca, named := u.Params["sslrootcert"]; named && ca == "" {
+		return nil, found, errors.New("sslrootcert is empty: name the CA's file, or remove the parameter")
+	}
 	return s, found, s.check()
 }
 
@@ -132,6 +136,12 @@ func (u *URL) collect() (_ settings, found service, err error) {
 type host struct {
 	name, port string
 	address    string // hostaddr, the address to connect to; if empty, name is looked up
+}
+
+// isLocal reports whether the connection stays on this machine.
+func (h *host) isLocal() bool {
+	at := cmp.Or(h.address, h.name)
+	return at == "" || strings.HasPrefix(at, "/") || endpoint.IsLoopback(at)
 }
 
 // hosts returns the hosts in the order in which they are tried.
@@ -191,6 +201,9 @@ func (s settings) parse(h *host) (*pgx.ConnConfig, error) {
 		if uses[name] == toPgx && value != "" || name == "service" || name == "servicefile" {
 			known[name] = value
 		}
+	}
+	if s["sslmode"] == "" && !h.isLocal() { // libpq would fall back to plain text
+		known["sslmode"] = "require"
 	}
 	if s["connect_timeout"] != "" { // libpq takes a negative value for 0
 		known["connect_timeout"] = fmt.Sprint(s.number("connect_timeout", 0))

@@ -1,6 +1,7 @@
 package libpq
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -59,3 +60,22 @@ func pgconnAddress(host, port string) string {
 }
 
 var errPeer = errors.New("requirepeer: the server runs as another user")
+
+// CheckPrivate refuses a password in a file that every user can read.
+func (u *URL) CheckPrivate() error {
+	s, service, err := u.collect()
+	if err != nil {
+		return err
+	}
+	files := []string{cmp.Or(s["password_file"], s["passfile"])}
+	if s["password_file"] == "" && s["password"] != "" { // passfile is not read then
+		files = nil
+	}
+	if service.params["password"] != "" {
+		files = append(files, service.file)
+	}
+	for _, file := range files {
+		err = errors.Join(err, smallfile.CheckPrivate(file))
+	}
+	return err
+}

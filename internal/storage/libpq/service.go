@@ -93,20 +93,13 @@ func (s *service) reconcile(first map[string]string) {
 
 // Warnings describes parameters that are accepted, but are probably mistakes. It reads the service file.
 func (u *URL) Warnings() []string {
-	s, service, err := u.collect()
+	_, service, err := u.collect()
 	if err != nil {
 		return nil // Config says why
 	}
 	var warnings []string
 	if service.warning != "" {
 		warnings = append(warnings, service.warning)
-	}
-	if mode, ok := s["sslmode"]; ok && mode == "" {
-		source := "service file"
-		if _, ok := u.Params["sslmode"]; ok {
-			source = "URL"
-		}
-		warnings = append(warnings, "the "+source+"'s sslmode is empty, so the connection to the database may be unencrypted: give it a value, or remove it")
 	}
 	if u.twoSchemas {
 		warnings = append(warnings, "the URL names more than one schema, and keelson uses the last: remove the others")

@@ -19,7 +19,7 @@ func TestServiceMistakes(t *testing.T) {
 		{"sslmode=disable\nsslmode=require", "d", "values for sslmode;", false},
 		{"sslmode=require\n[s]\nhost=h\ndbname=e", "e", "values for dbname, sslmode;", false},
 		{"sslmode=require\n[s]\nhost=x\ndbname=d\nsslmode=disable", "d", "values for host, sslmode;", true},
-		{"sslmode=", "d", "the service file's sslmode is empty", true},
+		{"sslmode=", "d", "", false},
 	} {
 		file := filepath.Join(t.TempDir(), "services")
 		if err := os.WriteFile(file, []byte(start+tt.more), 0o600); err != nil {

@@ -15,11 +15,22 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 var tlsVersions = map[string]uint16{
 	"": 0, "tlsv1": tls.VersionTLS10, "tlsv1.1": tls.VersionTLS11, "tlsv1.2": tls.VersionTLS12, "tlsv1.3": tls.VersionTLS13,
+}
+
+// ExplainNoTLS adds the remedy if err says that a server offers no TLS. pgx has only a text for that.
+func ExplainNoTLS(err error) error {
+	_, hasAnswered := errors.AsType[*pgconn.PgError](err)
+	if err == nil || hasAnswered || !strings.Contains(err.Error(), "server refused TLS connection") {
+		return err
+	}
+	return advice.Hint(err, hints.PlaintextDatabase, "sslmode=disable")
 }
 
 // secure adds the TLS settings that pgx does not know.

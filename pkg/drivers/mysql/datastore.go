@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
@@ -51,7 +52,14 @@ func (p Place) String() string {
 func (Place) Directory() string { return "" }
 
 // Validate implements driver.Location.
-func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared("MySQL") }
+func (p Place) Validate(cfg *driver.Config) error {
+	set, err := parseURL(string(p))
+	if err != nil {
+		return err
+	}
+	_, unreadable := (&connector{set: set}).config()
+	return errors.Join(cfg.Cluster.CheckShared("MySQL"), unreadable, smallfile.CheckPrivate(set.file))
+}
 
 // Open implements driver.Location.
 func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {

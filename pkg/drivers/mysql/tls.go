@@ -28,8 +28,6 @@ var goModes = map[string]string{
 // tlsSettings has the TLS parameters of a URL.
 type tlsSettings struct {
 	mode, ca, cert, key string
-
-	empty string // a parameter that has no value
 }
 
 // require sets the mode, unless a stricter one is set.
@@ -43,12 +41,16 @@ func (t *tlsSettings) require(mode string) error {
 	return nil
 }
 
-func (t *tlsSettings) check() error {
-	if t.mode == "" {
+// check also chooses the default mode. remote says whether a host is on another machine.
+func (t *tlsSettings) check(remote bool) error {
+	switch {
+	case t.mode != "":
+	case t.ca != "": // a user who names a CA wants the server to be verified
+		t.mode = tlsVerifyIdentity
+	case remote:
+		t.mode = tlsRequired
+	default:
 		t.mode = tlsPreferred
-		if t.ca != "" { // a user who names a CA wants the server to be verified
-			t.mode = tlsVerifyIdentity
-		}
 	}
 	switch {
 	case (t.cert == "") != (t.key == ""):
@@ -62,8 +64,6 @@ func (t *tlsSettings) check() error {
 // warnings describes TLS parameters that are accepted, but protect less than they seem to.
 func (s *settings) warnings() []string {
 	switch t := s.tls; {
-	case t.empty != "" && t.mode == tlsPreferred: // probably an unset variable
-		return []string{"the URL's " + t.empty + " is empty, so the connection to the database may be unencrypted: give it a value, or remove it"}
 	case s.socket != "" && (t.cert != "" || t.mode != tlsDisabled && t.mode != tlsPreferred):
 		return []string{"the URL's TLS parameters have no effect on a unix socket: remove them, or connect to a host"}
 	case t.mode == tlsVerifyCA && t.ca == "":

@@ -16,6 +16,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/keelson-io/keelson/internal/base/smallfile"
+	"github.com/keelson-io/keelson/internal/storage/mysqltls"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -106,7 +107,7 @@ func readURL(raw string) (*settings, error) {
 	if s.user == "" {
 		s.user = os.Getenv("USER")
 	}
-	return s, s.tls.check()
+	return s, s.tls.check(slices.ContainsFunc(s.hosts, mysqltls.IsRemote))
 }
 
 // readParts reads the text after the scheme. goParts is nil unless it has the form of Go's driver.
@@ -233,9 +234,6 @@ func (s *settings) readParams(text string) error {
 // readParam reads one parameter. If a security setting is given twice, the stricter value wins.
 func (s *settings) readParam(name, value string) (err error) {
 	option := strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	if value == "" && (option == "ssl-mode" || option == "ssl-ca") {
-		s.tls.empty = option
-	}
 	switch option {
 	case "ssl-mode":
 		return s.tls.require(strings.ToUpper(strings.ReplaceAll(value, "-", "_")))
@@ -246,7 +244,10 @@ func (s *settings) readParam(name, value string) (err error) {
 		}
 		return s.tls.require(mode)
 	case "ssl-ca":
-		s.tls.ca = cmp.Or(value, s.tls.ca)
+		if value == "" {
+			return errors.New("ssl-ca is empty: name the CA's file, or remove the parameter")
+		}
+		s.tls.ca = value
 	case "ssl-cert":
 		s.tls.cert = value
 	case "ssl-key":
@@ -338,7 +339,7 @@ func (s *settings) explainLogin(err error) error {
 			"start the server with pam_use_cleartext_plugin=ON", ErrURL)
 	}
 	if !errors.Is(err, mysql.ErrCleartextPassword) {
-		return err
+		return mysqltls.Explain(err)
 	}
 	advice := "set ssl-mode=VERIFY_IDENTITY, and name the server's CA with ssl-ca unless this machine trusts it"
 	if s.socket != "" || s.cleartext != nil && !*s.cleartext {

@@ -11,9 +11,9 @@ import (
 func TestURL(t *testing.T) {
 	t.Setenv("USER", "me")
 	for raw, want := range map[string]string{
-		"mysql://u:p%40%2F@db/prod":                  "u p@/ db:3306 prod PREFERRED",
-		"mysql://u@db:3307":                          "u  db:3307 keelson PREFERRED",
-		"mariadb://u@a,b:3307/d":                     "u  a:3306,b:3307 d PREFERRED",
+		"mysql://u:p%40%2F@db/prod":                  "u p@/ db:3306 prod REQUIRED",
+		"mysql://u@db:3307":                          "u  db:3307 keelson REQUIRED",
+		"mariadb://u@a,b:3307/d":                     "u  a:3306,b:3307 d REQUIRED",
 		"MYSQL://[::1]:3307/":                        "me  [::1]:3307 keelson PREFERRED",
 		"mysql://u:p?/@x@tcp(db:1)/d?tls=true":       "u p?/@x db:1 d VERIFY_IDENTITY",
 		"mysql://u@unix(/run/s)/d":                   "u  /run/s d PREFERRED",
@@ -23,18 +23,23 @@ func TestURL(t *testing.T) {
 		"mysql://u@db/d?tls=skip-verify":             "u  db:3306 d REQUIRED",
 		"mysql://u@db/d?ssl-mode=DISABLED&tls=false": "u  db:3306 d DISABLED",
 
+		// Only this machine is reached without TLS by default.
+		"mysql://u@127.0.0.1,db/d":          "u  127.0.0.1:3306,db:3306 d REQUIRED",
+		"mysql://u@db/d?ssl-mode=":          "u  db:3306 d REQUIRED",
+		"mysql://u@db/d?ssl-mode=PREFERRED": "u  db:3306 d PREFERRED",
+
 		// The stricter mode wins.
 		"mysql://u@db/d?tls=preferred&ssl-mode=VERIFY_IDENTITY": "u  db:3306 d VERIFY_IDENTITY",
 		"mysql://u@db/d?tls=true&ssl-mode=DISABLED":             "u  db:3306 d VERIFY_IDENTITY",
 		"mysql://u@db/d?ssl-mode=REQUIRED&ssl_mode=DISABLED":    "u  db:3306 d REQUIRED",
 
 		// URLs for kine.
-		"mysql://u:ab?cd@tcp(db)/d":                                           "u ab?cd db:3306 d PREFERRED",
-		"mysql://u:p@(db:1)/d":                                                "u p db:1 d PREFERRED",
+		"mysql://u:ab?cd@tcp(db)/d":                                           "u ab?cd db:3306 d REQUIRED",
+		"mysql://u:p@(db:1)/d":                                                "u p db:1 d REQUIRED",
 		"mysql://u:a?b=/@/d":                                                  "u a?b=/ localhost:3306 d PREFERRED",
 		"mysql://u@tcp(db)/k3s.prod?tls=0":                                    "u  db:3306 k3s.prod DISABLED",
 		"mysql://u@tcp4(db)/a%2Fb?tls=1&loc=Europe%2FRome":                    "u  db:3306 a/b VERIFY_IDENTITY",
-		"mysql://u@tcp(db)/d?parseTime=true&charset=utf8mb4,utf8&timeout=10s": "u  db:3306 d PREFERRED",
+		"mysql://u@tcp(db)/d?parseTime=true&charset=utf8mb4,utf8&timeout=10s": "u  db:3306 d REQUIRED",
 		"mysql://u@tcp(db)/d?sql_mode=%27%27&ssl-ca=/ca.pem":                  "u  db:3306 d VERIFY_IDENTITY",
 
 		"mysql://": "me  localhost:3306 keelson PREFERRED",
@@ -62,6 +67,7 @@ func TestURL(t *testing.T) {
 		"mysql://u@h/d?password=x&asecret=y":       "an unknown parameter",
 		"mysql://u:secret@h/d?tls=secret":          "skip-verify",
 		"mysql://u:secret@h/d?ssl-mode=secret":     "VERIFY_IDENTITY",
+		"mysql://u:secret@h/d?ssl-ca=":             "ssl-ca is empty",
 		"mysql://u:secret@h/d?ssl-cert=/c":         "set both",
 		"mysql://u:secret@h/d?ssl-ca=/c&tls=false": "has no effect",
 		"mysql://u:secret@h/d/":                    "the database's name",

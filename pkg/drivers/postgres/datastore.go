@@ -52,7 +52,13 @@ func (p Place) String() string {
 func (Place) Directory() string { return "" }
 
 // Validate implements driver.Location.
-func (Place) Validate(cfg *driver.Config) error { return cfg.Cluster.CheckShared("PostgreSQL") }
+func (p Place) Validate(cfg *driver.Config) error {
+	u, err := libpq.Parse(string(p))
+	if err != nil {
+		return err
+	}
+	return errors.Join(cfg.Cluster.CheckShared("PostgreSQL"), u.CheckPrivate())
+}
 
 // Open implements driver.Location.
 func (p Place) Open(_ context.Context, cfg *driver.Config, server driver.Server) (driver.Backend, error) {

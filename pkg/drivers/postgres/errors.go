@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/libpq"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 )
 
@@ -211,7 +212,7 @@ var tlsProbe = regexp.MustCompile(`\n\t[^\n]*: server refused TLS connection\n\t
 // withoutTLSProbe drops that line if the server has named the real cause, such as a missing database.
 func withoutTLSProbe(err error) error {
 	if serverError(err) == nil {
-		return err
+		return libpq.ExplainNoTLS(err)
 	}
 	return loginError{err}
 }
