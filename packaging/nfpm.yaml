@@ -19,7 +19,7 @@ contents:
   - {dst: /usr/share/doc/keelson, type: dir}
   - {dst: /usr/share/doc/keelson/monitoring, type: dir}
   - {src: keelson, dst: /usr/bin/keelson}
-  - {src: keelson.yaml, dst: /etc/keelson/keelson.yaml, type: config|noreplace}
+  - {src: keelson.yaml, dst: /etc/keelson/keelson.yaml, type: config|noreplace, file_info: {mode: 0640, group: keelson}}
   - {src: man/*.1, dst: /usr/share/man/man1}
   - {src: completions/keelson.bash, dst: /usr/share/bash-completion/completions/keelson}
   - {src: completions/keelson.fish, dst: /usr/share/fish/vendor_completions.d/keelson.fish}

@@ -8,6 +8,12 @@ if [ -e /etc/keelson/.unprotected ]; then
 	rm /etc/keelson/.unprotected
 fi
 
+# These files can hold passwords. An upgrade keeps the mode of a file that was edited.
+passwords=$(sed -nE 's|^[^#]*password[_-]file=(/etc/keelson/[A-Za-z0-9_./-]+).*|\1|p' /etc/keelson/*.yaml 2>/dev/null) || true
+# shellcheck disable=SC2086 # the names have no spaces
+find -H /etc/keelson/*.yaml /etc/keelson/*s3.env /etc/keelson/token $passwords -maxdepth 0 -type f -perm -004 \
+	-exec chgrp keelson {} \; -exec chmod g=r,o= {} \; 2>/dev/null || true
+
 # A new version takes over where the old one ran. Nothing is started that did not run.
 #
 # The upgrade neither waits for the restart nor fails with it: a node without a majority

@@ -27,7 +27,7 @@ func TestDeb(t *testing.T) {
 
 	socket := "unix://" + filepath.Join(dir, "s")
 	harness.StartProcess(t, dir, "keelson", filepath.Join(dir, "deb/usr/bin/keelson"), "--config-file="+filepath.Join(dir, "deb/etc/keelson/keelson.yaml"),
-		"--data-dir="+filepath.Join(dir, "data"), "--listen-client-urls="+socket, "--listen-metrics-urls=", "--unix-socket-group=",
+		"--data-dir="+filepath.Join(dir, "data"), "--listen-client-urls="+socket, "--listen-metrics-urls="+socket+".metrics", "--unix-socket-group=",
 		"--snapshot-dir="+filepath.Join(dir, "backups"))
 	c := connect(t, socket)
 	put(t, c, "greeting", "hello")
