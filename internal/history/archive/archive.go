@@ -124,6 +124,9 @@ type Options struct {
 	Events bool
 	Logger *logrus.Entry
 
+	// Nobody has named these limits, so they rise to any higher ones that the history has recorded.
+	AtLeastRetention, AtLeastMaxBytes bool
+
 	// Shared: other servers write to the same Blobs.
 	Shared bool
 	// Replicated: after a crash the data may be older than the history, until Raft has
@@ -156,6 +159,7 @@ type Archive struct {
 type progress struct {
 	active    bool          // a history is being kept
 	retention time.Duration // in force
+	least     settings      // the recorded limits that AtLeastRetention and AtLeastMaxBytes keep
 	agreed    time.Duration // in a cluster, the longest retention of a running node, as last known
 	opened    *Opened       // data that has not been compared with the segments yet
 	jumps     []pack.Gap    // that the log has shown since it was opened

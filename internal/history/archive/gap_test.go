@@ -326,3 +326,20 @@ func TestCrashInFirstCompaction(t *testing.T) {
 		begins(t, a, 10, oldest)
 	}
 }
+
+// TestUnnamedLimits: a default does not lower the recorded limits, but a named value does.
+func TestUnnamedLimits(t *testing.T) {
+	blobs := InDirectory(t.TempDir())
+	high, low := settings{retention: time.Hour, maxBytes: 1 << 30}, settings{retention: time.Minute, maxBytes: 1 << 20}
+	for i, step := range []struct {
+		set, want settings
+		unnamed   bool
+	}{{high, high, false}, {low, high, true}, {low, high, true}, {low, low, false}, {low, low, true}} {
+		opt := Options{Retention: step.set.retention, MaxBytes: step.set.maxBytes, AtLeastRetention: step.unnamed, AtLeastMaxBytes: step.unnamed}
+		a, _ := start(t, blobs, opt, int64(10*i))
+		compact(t, a, int64(10*i+10))
+		if notes := stored(t, blobs).notes; len(notes) != 1 || notes[0].settings != step.want {
+			t.Errorf("start %d records %+v, want %+v", i, notes, step.want)
+		}
+	}
+}

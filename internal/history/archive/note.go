@@ -47,7 +47,8 @@ func (c contents) finished() (number int64) {
 }
 
 func (a *Archive) own() note {
-	return note{settings{max(a.opt.Retention, a.agreed), a.opt.MaxBytes, a.opt.Events}, a.now().Unix(), a.finished}
+	own := settings{max(a.opt.Retention, a.agreed, a.least.retention), max(a.opt.MaxBytes, a.least.maxBytes), a.opt.Events}
+	return note{own, a.now().Unix(), a.finished}
 }
 
 // inForce returns the settings that apply, this server's first.
@@ -76,6 +77,14 @@ func (a *Archive) adopt(c *contents) {
 		assumed.maxBytes += sizeOf(c.segments)
 		c.notes = append(c.notes, note{assumed, newest.written, newest.number})
 		c.assumed = true
+	}
+	for _, n := range c.notes {
+		if a.opt.AtLeastRetention {
+			a.least.retention = max(a.least.retention, n.retention)
+		}
+		if a.opt.AtLeastMaxBytes {
+			a.least.maxBytes = max(a.least.maxBytes, n.maxBytes)
+		}
 	}
 	if a.opt.Replicated && a.opt.Retention != 0 && a.agreed == 0 {
 		for _, n := range c.notes {
