@@ -15,7 +15,7 @@ description: |-
   Raft, or on PostgreSQL, MySQL or MariaDB.
 
 contents:
-  - {dst: /etc/keelson, type: dir}
+  - {dst: /etc/keelson, type: dir, file_info: {mode: 02755, group: keelson}}
   - {dst: /usr/share/doc/keelson, type: dir}
   - {dst: /usr/share/doc/keelson/monitoring, type: dir}
   - {src: keelson, dst: /usr/bin/keelson}

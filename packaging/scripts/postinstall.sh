@@ -8,6 +8,9 @@ if [ -e /etc/keelson/.unprotected ]; then
 	rm /etc/keelson/.unprotected
 fi
 
+# A private copy of the settings stays readable for the service, because it inherits the directory's group.
+{ chgrp keelson /etc/keelson && chmod g+s /etc/keelson; } 2>/dev/null || true
+
 # These files can hold passwords. An upgrade keeps the mode of a file that was edited.
 passwords=$(sed -nE 's|^[^#]*password[_-]file=(/etc/keelson/[A-Za-z0-9_./-]+).*|\1|p' /etc/keelson/*.yaml 2>/dev/null) || true
 # shellcheck disable=SC2086 # the names have no spaces
