@@ -23,6 +23,7 @@ func (c *Config) applyPreset(fs *pflag.FlagSet) (err error) {
 		}
 	}
 	fill("compact-early", "true")
+	c.Server.HistoryByPreset = !fs.Changed("history-retention")
 	fill("history-retention", "24h")
 	b := &c.Server.Backup
 	if b.Dir != "" || c.hasDataDirectory() {

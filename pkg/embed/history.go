@@ -2,6 +2,7 @@ package embed
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
@@ -20,6 +21,9 @@ func (b *backend) newHistory() *archive.Archive {
 	}
 	return archive.New(blobs, archive.Options{
 		Retention: set.HistoryRetention, MaxBytes: set.HistoryMaxBytes, Events: set.HistoryEvents, Logger: b.log,
+		AtLeastRetention: set.HistoryByPreset,
+		AtLeastMaxBytes:  set.HistoryMaxBytes == defaultHistoryBytes && !slices.Contains(set.Waived, "history-max-bytes"),
+
 		Clock: clock(set.Now), Shared: set.place.Directory() == "",
 		// A forced cluster may continue from older data, with other writes at the same revisions.
 		Replicated: b.node != nil && !b.aboutToForce(),
@@ -52,12 +56,20 @@ const (
 	retentionIdlePause = 5 * time.Minute // between a node's checks while its own retention is in force
 )
 
+// ownRetention returns how long this server wants the history to be kept.
+func (s *Server) ownRetention() time.Duration {
+	if history := s.backend.history; history != nil && s.set.HistoryByPreset {
+		return max(s.set.HistoryRetention, history.Retention())
+	}
+	return s.set.HistoryRetention
+}
+
 // followRetention keeps the longest retention of the running servers in force.
 func (s *Server) followRetention(ctx context.Context) {
-	history, own := s.backend.history, s.set.HistoryRetention
+	history := s.backend.history
 	var checked time.Time
-	for passed := 0; history != nil && own > 0 && jobs.Sleep(ctx, retentionPause); {
-		inForce := history.Retention()
+	for passed := 0; history != nil && s.set.HistoryRetention > 0 && jobs.Sleep(ctx, retentionPause); {
+		own, inForce := s.ownRetention(), history.Retention()
 		if inForce <= own && (s.backend.node == nil || time.Since(checked) < retentionIdlePause) { // a database records longer ones
 			continue
 		}

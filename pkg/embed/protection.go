@@ -34,17 +34,21 @@ func (c *Config) ownProtection() (own protection.Own) {
 	return own
 }
 
-// longerRetentions returns those whose loss would delete backups.
-func (c *Config) longerRetentions() (longer []protection.Setting) {
+// guardedSettings returns those whose loss would end or delete a single server's backups or history.
+func (c *Config) guardedSettings() []protection.Setting {
+	guarded := slices.DeleteFunc(c.ownProtection().Has, func(s protection.Setting) bool {
+		// The default may keep more than these retentions, and the record has its own rule for encryption.
+		return s == protection.SnapshotRetention || s == protection.ContinuousRetention || s == protection.Encryption
+	})
 	own, _ := scheduled.ParseRetention(c.Backup.Retention) // resolve has checked both
 	usual, _ := scheduled.ParseRetention(service.DefaultRetention)
 	if own.Count == 0 || own.Count > usual.Count { // 0 is an age, or all
-		longer = append(longer, protection.SnapshotRetention)
+		guarded = append(guarded, protection.SnapshotRetention)
 	}
 	if c.Backup.ContinuousRetention > defaultContinuousRetention {
-		longer = append(longer, protection.ContinuousRetention)
+		guarded = append(guarded, protection.ContinuousRetention)
 	}
-	return longer
+	return guarded
 }
 
 // protectionRecord returns nil if the datastore has no place for one.
@@ -53,7 +57,7 @@ func (s *Server) protectionRecord() protection.Record {
 		return protection.OfPeers(filepath.Join(s.set.DataDir, layout.PeerProtection), s.reporter.PeerProtection)
 	}
 	if dir := s.set.place.Directory(); dir != "" {
-		return protection.OfSelf(filepath.Join(dir, layout.Retentions), s.set.longerRetentions())
+		return protection.OfSelf(filepath.Join(dir, layout.Retentions), s.set.guardedSettings())
 	}
 	blobs := s.set.place.History()
 	if s.reporter.Roster == nil || blobs == nil {
@@ -122,7 +126,7 @@ func (s *Server) describeProtection(n *health.Node) {
 	if h := s.backend.history; h != nil && h.Active() {
 		stats := h.Stats()
 		n.Archive = &health.Archive{
-			RetentionSeconds: s.set.HistoryRetention.Seconds(), InForceSeconds: h.Retention().Seconds(), Oldest: stats.Oldest, Bytes: stats.Bytes,
+			RetentionSeconds: s.ownRetention().Seconds(), InForceSeconds: h.Retention().Seconds(), Oldest: stats.Oldest, Bytes: stats.Bytes,
 			Full: stats.Full, DiskLow: stats.DiskLow, Gap: stats.Gap,
 		}
 	}

@@ -122,6 +122,8 @@ type Internal struct {
 	Now      func() time.Time // tells when revisions were written; nil is time.Now, and with the Unix epoch they have no times
 	Warnings []string         // found while the settings were read; Judge adds the server's own
 
+	HistoryByPreset bool // nobody has named HistoryRetention, so a longer one that the history has recorded stays
+
 	// Shared has the flags, by name, that keelson join copies from this node to a new one.
 	Shared map[string]string
 	// Inherit, unless nil, gets the leader's Shared before this node joins at peerURL. The node waits while it fails.

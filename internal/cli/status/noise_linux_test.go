@@ -97,7 +97,7 @@ func TestWarnings(t *testing.T) {
 			return strings.Contains(string(body), `keelson_findings{code="`+code+`",level="warning"} 1`)
 		})
 	}
-	w.Restart(t, "--continuous-backup="+clitest.SmallDisk(t, "64m"), "--history-retention=0")
+	w.Restart(t, "--continuous-backup="+clitest.SmallDisk(t, "64m"), "--history-retention=0", "--snapshot-schedule=none")
 	clitest.Settles(t, clitest.ExitOK, w.Status, clitest.AllWell)
 }
 

@@ -157,7 +157,7 @@ func TestStatusShowsReach(t *testing.T) {
 	clitest.Settles(t, clitest.ExitOK, w.Status, "Undelete: back at least", "kept for 24 h", "to any moment of the last", "from "+dir,
 		"to a snapshot up to", "loses everything, because the backups share a disk")
 
-	w.Restart(t, "--continuous-backup="+dir)
+	w.Restart(t, "--continuous-backup="+dir, "--snapshot-schedule=none", "--history-retention=0")
 	page := clitest.Visit(t, w.Endpoint)
 	page.Shows("to any moment of the last", true)
 	page.Shows("scheduled", false)
