@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/net/listen"
 )
@@ -24,23 +26,12 @@ func (s *settings) resolveOrigins() error {
 }
 
 // checkHostAndOrigin applies HostWhitelist and CORS before next. If HostWhitelist is set,
-// it must list the host of every request without TLS. That stops DNS rebinding, where a
-// foreign page's host name resolves to this machine.
+// it must list the host of every request without TLS.
 func (s *settings) checkHostAndOrigin(next http.Handler) http.Handler {
-	hosts := s.HostWhitelist
-	if len(hosts) == 0 || slices.Contains(hosts, wildcard) {
-		hosts = nil
-	}
-	if hosts == nil && len(s.CORS) == 0 {
-		return next
-	}
+	isLimited := len(s.HostWhitelist) > 0
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host, _, err := net.SplitHostPort(r.Host)
-		if err != nil {
-			host = r.Host
-		}
-		if hosts != nil && listen.TLSState(r.Context()) == nil && !slices.Contains(hosts, host) {
-			http.Error(w, fmt.Sprintf("keelson: the host %q of this request is not in --host-whitelist: add it there, or use https", host), http.StatusMisdirectedRequest)
+		if isLimited && listen.TLSState(r.Context()) == nil && !s.isWhitelisted(hostOf(r)) {
+			refuseHost(w, r)
 			return
 		}
 		if origin := r.Header.Get("Origin"); slices.Contains(s.CORS, origin) {
@@ -55,4 +46,65 @@ func (s *settings) checkHostAndOrigin(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// refuseForeignPages keeps foreign web pages away from a port without TLS. Such a page either names its own origin, or
+// has pointed its own host name at this machine (DNS rebinding).
+func (s *settings) refuseForeignPages(next http.Handler) http.Handler {
+	own := s.ownNames()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		port, isTCP := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+		if !isTCP || listen.TLSState(r.Context()) != nil || !pageCouldSend(r, port.IP) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		write := *r
+		write.Method = http.MethodPost // Check lets reads pass
+		switch host := hostOf(r); {
+		case isPublicName(host) && !slices.Contains(own, host) && !s.isWhitelisted(host):
+			refuseHost(w, r)
+		case s.origins.Check(&write) != nil:
+			http.Error(w, "keelson: this request comes from a web page whose origin is not in --cors", http.StatusForbidden)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// pageCouldSend reports whether a request to the address local may be a web page's. Browsers name the origin, except in a read.
+// From other machines, scrapers and probes read under any name, so there only a browser's User-Agent tells a page.
+func pageCouldSend(r *http.Request, local net.IP) bool {
+	if r.Header.Get("Origin") != "" {
+		return true
+	}
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	return isRead && (local.IsLoopback() || strings.HasPrefix(r.UserAgent(), "Mozilla/"))
+}
+
+// isPublicName reports whether a stranger could own host.
+func isPublicName(host string) bool {
+	return strings.Contains(host, ".") && net.ParseIP(host) == nil && !strings.HasSuffix(host, ".localhost")
+}
+
+// ownNames returns the names of this machine and of its advertised URLs.
+func (s *settings) ownNames() []string {
+	names := []string{strings.ToLower(s.Host.OS().Hostname())}
+	advertised, _ := listen.ParseURLs(s.advertise) // resolveURLs has checked them
+	for _, u := range advertised {
+		names = append(names, strings.ToLower(u.Host()))
+	}
+	return names
+}
+
+func (s *settings) isWhitelisted(host string) bool {
+	return slices.ContainsFunc(s.HostWhitelist, func(listed string) bool { return listed == wildcard || strings.EqualFold(listed, host) })
+}
+
+func hostOf(r *http.Request) string {
+	return strings.ToLower((&url.URL{Host: r.Host}).Hostname())
+}
+
+func refuseHost(w http.ResponseWriter, r *http.Request) {
+	text := fmt.Sprintf("keelson: the host %q of this request is not in --host-whitelist: add it there, or use https", hostOf(r))
+	http.Error(w, text, http.StatusMisdirectedRequest)
 }

@@ -115,8 +115,8 @@ func (s *Server) buildHTTP() error {
 		client.Handle("/v3/", s.gateway)
 		client.Handle("/v3beta/", s.gateway)
 	}
-	s.http = listen.NewHTTPServer(s.log, grpcOr(s.grpc, set.checkHostAndOrigin(client)))
-	s.metrics = listen.NewHTTPServer(s.log, set.withPprof(api.MetricsHandler()))
+	s.http = listen.NewHTTPServer(s.log, grpcOr(s.grpc, set.refuseForeignPages(set.checkHostAndOrigin(client))))
+	s.metrics = listen.NewHTTPServer(s.log, set.refuseForeignPages(set.withPprof(api.MetricsHandler())))
 	s.metrics.ConnState = (&evictor{limit: metricsConns - 5}).track
 	s.mux = listen.NewMux(s.log, 0, clientConns(listen.MaxFiles()))
 	s.metricsMux = listen.NewMux(s.log, 0, metricsConns)
