@@ -68,7 +68,7 @@ func (s *ServerFlags) Add(f *pflag.FlagSet) {
 // AddWithEndpoints is Add for a command that needs a running server. It sets Endpoints.
 func (s *ServerFlags) AddWithEndpoints(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.StringSliceVar(&s.Endpoints, "endpoints", nil, "client `URLs` of the server (default "+DefaultServer+", or the installed service)")
+	f.StringSliceVar(&s.Endpoints, "endpoints", nil, "client `URLs` of the server (default: the installed service, or another keelson on this machine)")
 	AddAlias(f, "from", "endpoints")
 	ConnectionFlags.Add(f, "endpoints", "from")
 	s.Add(f)
@@ -77,7 +77,11 @@ func (s *ServerFlags) AddWithEndpoints(f *pflag.FlagSet) {
 // FindEndpoints cleans up the endpoints that the user has named, or selects the nearest server.
 func (s *ServerFlags) FindEndpoints(ctx context.Context, cmd *cobra.Command, usual string) error {
 	if !cmd.Flags().Changed("endpoints") {
-		s.Endpoints = []string{NearestServer(ctx, s.Config, usual, PackagedServer(s.Host))}
+		nearest, err := NearestServer(ctx, s.Config, usual, PackagedServer(s.Host))
+		if err != nil {
+			return err
+		}
+		s.Endpoints = []string{nearest}
 	}
 	if len(s.Endpoints) == 0 {
 		return config.Usagef("--endpoints is empty: name a server's client URL")

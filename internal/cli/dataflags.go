@@ -57,9 +57,6 @@ func (d *DataFlags) Location(cmd Caller, environ []string) (Location, error) {
 	if err != nil {
 		return Location{}, config.Usagef("%s", advice.Detail(err, embed.ErrConfig))
 	}
-	if directory && !typed && d.Config.Server.DataDir == "" {
-		return Location{}, config.Usagef("--data-dir is empty: name the directory")
-	}
 	if directory && !typed && (database != "" || !isDirectory(d.Config.Server.DataDir, dir)) {
 		return Location{}, config.Usagef("--data-dir names a directory, but KEELSON_DATASTORE or the configuration file selects other data: to use the directory, add --datastore=sqlite; to use the other data, leave out --data-dir")
 	}
@@ -74,12 +71,12 @@ func (d *DataFlags) Location(cmd Caller, environ []string) (Location, error) {
 
 // PasswordWarning returns the warning about a password in url, the value of --datastore.
 func PasswordWarning(url string) string {
-	file := "PGPASSFILE"
+	parameter := "password_file"
 	if d := registry.Find(url); d != nil && d.Schemes()[0] == "mysql" {
-		file = "the URL's password-file"
+		parameter = "password-file"
 	}
 	return "every user of this machine can see the database's password in the process list (ps): remove it from --datastore, " +
-		"and use KEELSON_DATASTORE, " + file + " or the configuration file"
+		"and use KEELSON_DATASTORE, or a private file that the URL's " + parameter + " names"
 }
 
 // isDirectory reports whether path names the directory with this absolute path.

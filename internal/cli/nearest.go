@@ -11,14 +11,17 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/layout"
+	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-// The address of a server without settings. Without a scheme, certificate flags turn on TLS, as in etcdctl.
+// The address at which etcd usually listens. Without a scheme, certificate flags turn on TLS, as in etcdctl.
 const (
 	DefaultAddress = "127.0.0.1:2379"
 	DefaultServer  = "http://" + DefaultAddress
@@ -27,11 +30,36 @@ const (
 // PackagedServer returns the address of the packaged service; see packaging/keelson.yaml.
 func PackagedServer(h system.Host) string { return "unix://" + h.Path("/run/keelson/keelson.sock") }
 
-// NearestServer returns the default server: packaged if its socket exists, unless keelson answers at usual and may be
-// the service. An etcd often listens there during a migration. c provides the TLS settings.
-func NearestServer(ctx context.Context, c remote.Config, usual, packaged string) string {
+// NearestServer returns the default server: the installed service, or else a keelson at usual, or else one that was started without
+// an address. It refuses to choose among several of the last kind. c provides the TLS settings.
+func NearestServer(ctx context.Context, c remote.Config, usual, packaged string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	sockets := defaultSockets(c.Host)
+	if len(sockets) == 0 || probe.IsKeelson(ctx, c, usual) {
+		return serviceOr(ctx, c, usual, packaged), nil
+	}
+	server := serviceOr(ctx, c, sockets[0], packaged)
+	if server != packaged && len(sockets) > 1 {
+		return "", config.Usagef("several servers run on this machine: name one of %s with --from", strings.Join(sockets, ", "))
+	}
+	return server, nil
+}
+
+// defaultSockets returns the sockets of the servers that were started without an address, or only that of the working directory.
+// If none runs, that one may still tell why.
+func defaultSockets(h system.Host) []string {
+	here, running := embed.Config{}.DefaultSocket(), startup.Announced(h)
+	hasLeftTraces := socketExists(here) || startup.Read(h, here) != startup.State{}
+	if slices.Contains(running, here) || len(running) == 0 && hasLeftTraces {
+		return []string{here}
+	}
+	return running
+}
+
+// serviceOr returns packaged if its socket exists, unless keelson answers at usual and may be the service.
+// An etcd often listens there during a migration.
+func serviceOr(ctx context.Context, c remote.Config, usual, packaged string) string {
 	if socketExists(packaged) {
 		if !excludesUsual(c.Host, usual, packaged) && probe.IsKeelson(ctx, c, usual) {
 			return usual

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
@@ -42,15 +43,24 @@ func TestNearestServer(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "k.sock")
 	packaged := "unix://" + socket
 	root := t.TempDir()
+	testaid.Must(t, os.MkdirAll(root+"/dev/shm", 0o700))
 	is := func(when, usual, want string) {
 		t.Helper()
-		if got := NearestServer(t.Context(), remote.Config{Host: system.Rooted("", root)}, usual, packaged); got != want {
-			t.Errorf("%s: %s, want %s", when, got, want)
+		if got, err := NearestServer(t.Context(), remote.Config{Host: system.Rooted("", root)}, usual, packaged); got != want || err != nil {
+			t.Errorf("%s: %s, %v; want %s", when, got, err, want)
 		}
 	}
 	closed := httptest.NewServer(nil)
 	closed.Close()
 	is("nothing", closed.URL, closed.URL)
+	const bare = "unix:///data/keelson.sock"
+	_, note := startup.Begin(t.Context(), system.Rooted("", root), []string{bare})
+	note.Announce(bare)
+	is("a server without an address", closed.URL, bare)
+	is("such a server beside etcd", etcd, bare)
+	is("such a server beside a keelson at the port", older, older)
+	note.End(io.EOF)
+	is("such a server after it has failed", closed.URL, closed.URL)
 	testaid.WriteFiles(t, root, map[string]string{installed.PackagedConfig: ""})
 	is("a stopped service", closed.URL, packaged)
 	is("only etcd", etcd, etcd)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -82,7 +83,7 @@ func hasFixedData(server embed.Config) bool {
 	return filepath.IsAbs(server.DataDir) || strings.Contains(server.Datastore, "://")
 }
 
-// installedServer returns the main service and its settings, or nil. Any user may read the package's configuration file.
+// installedServer returns the main service and its settings, or nil if this user cannot read them.
 func installedServer(h system.Host) (*installed.Service, embed.Config) {
 	d := NewDataFlags()
 	service, environ, _ := d.FindService(h, nil) // its variables may be only for root
@@ -98,8 +99,19 @@ func (d *DataFlags) ShadowedService(h system.Host) *installed.Service {
 	if d.Changed() || d.Flags.Changed("name") || d.Config.ConfigFile != "" {
 		return nil
 	}
+	if isPrivate(h.Path(installed.PackagedConfig)) { // its settings are probably the package's
+		service, _ := installed.Find(h.Files(), "") // its variables may be only for root
+		return service
+	}
 	service, _ := installedServer(h)
 	return service
+}
+
+// isPrivate reports whether a file exists that this user may not read.
+func isPrivate(path string) bool {
+	f, err := os.Open(path)
+	_ = f.Close() // may be nil
+	return errors.Is(err, fs.ErrPermission)
 }
 
 // ExportVariables sets the variables of a service in this process, where the clients of S3 and the databases read them.

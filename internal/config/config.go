@@ -19,7 +19,7 @@
 //  4. Use the field in pkg/embed/serve.go or generation.go. Test a wrong value in this
 //     package, and the flag's effect in pkg/embed.
 //     TestLeftovers tries the flag with the leftovers of templates. If it names a directory for data, or if an
-//     empty value is harmless, add it to localPath or emptyMatters.
+//     empty value is harmless, add it to localPath, or to tuning and emptyMatters.
 //  5. Describe the flag on the page of its topic, and run make reference.
 //
 // If all nodes of a cluster should agree on the flag, add it to clusterspec.SharedSettings, or a node that joins lacks it.
@@ -93,6 +93,7 @@ type Config struct {
 	Log        Log
 	ConfigFile string
 	TimerSlack time.Duration // of the process; 0 is the default
+	Unset      []string      // the flags that a command has emptied on purpose, to override the file
 
 	preset  string
 	groups  []Group
@@ -100,6 +101,9 @@ type Config struct {
 	gates   gatesValue
 	flags   *pflag.FlagSet    // those that Read was given
 	origins map[string]string // the variable or line of the file that set each flag, or left it empty
+
+	datastoreInFile fileValue // also if a flag or a variable overrides it
+
 	// Warnings are the non-fatal problems that Load found in the way the settings are written. Judge returns all warnings.
 	Warnings []string
 	// FromEtcd lists the ETCD_* variables that were used.
@@ -168,6 +172,9 @@ func (c *Config) load(fs *pflag.FlagSet, environ []string) error {
 	if err := c.Log.validate(); err != nil {
 		return err
 	}
+	if err := c.checkPasswordFile(); err != nil {
+		return err
+	}
 	if err := c.Server.Validate(); err != nil {
 		return Usagef("%s", advice.Detail(err, embed.ErrConfig))
 	}
@@ -182,6 +189,9 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 		c.ConfigFile = env.configFile()
 	}
 	c.ConfigFile = cmp.Or(c.ConfigFile, c.fileToRead(fs))
+	if variable := env.empty["config-file"].name; c.ConfigFile == "" && (fs.Changed("config-file") || variable != "") {
+		return Usagef("%s", emptyError(cmp.Or(variable, "--config-file")))
+	}
 	c.checkEnviron(fs, env)
 	var err error
 	if c.ConfigFile, _, err = userpath.Expand(c.ConfigFile, environ); err != nil {
@@ -193,6 +203,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 		if file, err = c.readFile(c.fileToRead(fs), fs, cmp.Or(c.Server.DataDir, dataDir.value)); err != nil {
 			return err
 		}
+		c.datastoreInFile = file["datastore"]
 	}
 	if err := c.apply(fs, env, file); err != nil {
 		return err
@@ -348,8 +359,8 @@ func (c *Config) findWaived(fs *pflag.FlagSet) {
 			*values[name], c.Server.Waived = "", append(c.Server.Waived, string(name))
 		}
 	}
-	for _, name := range []protection.Setting{protection.SnapshotRetention, protection.ContinuousRetention} {
-		if f := fs.Lookup(string(name)); f.Changed && f.Value.String() == f.DefValue {
+	for _, name := range []string{string(protection.SnapshotRetention), string(protection.ContinuousRetention), "history-max-bytes"} {
+		if f := fs.Lookup(name); f.Changed && f.Value.String() == f.DefValue {
 			c.Server.Waived = append(c.Server.Waived, f.Name)
 		}
 	}

@@ -10,33 +10,25 @@ import (
 )
 
 // An unset shell variable makes the flag empty.
-func TestEmptyFlagsWarn(t *testing.T) {
-	for args, want := range map[string]int{
-		"--continuous-backup=dir --backup-encrypt-to=":                       1,
-		"--snapshot-schedule=@daily --snapshot-dir=dir --backup-encrypt-to=": 1,
-		"--continuous-backup=dir":                                            0,
-		"--datastore=":                                                       1,
-		"--datastore=sqlite":                                                 0,
-		"--backup-encrypt-to=":                                               0,
+func TestEmptyFlagsAreRefused(t *testing.T) {
+	for args, isRefused := range map[string]bool{
+		"--continuous-backup=dir --backup-encrypt-to=":                       true,
+		"--snapshot-schedule=@daily --snapshot-dir=dir --backup-encrypt-to=": true,
+		"--continuous-backup=dir":                                            false,
+		"--datastore=":                                                       true,
+		"--datastore=sqlite":                                                 false,
+		"--backup-encrypt-to=":                                               false,
 	} {
-		c, err := parse(strings.Fields(args), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(c.Warnings) != want {
-			t.Errorf("%s: the warnings are %q", args, c.Warnings)
+		if c, err := parse(strings.Fields(args), nil); (err != nil) != isRefused || len(c.Warnings) > 0 {
+			t.Errorf("%s: %v, and the warnings %q", args, err, c.Warnings)
 		}
 	}
 }
 
-func TestEmptyDatastoreVariableWarns(t *testing.T) {
-	for arg, want := range map[string]int{"--name=a": 1, "--datastore=sqlite": 0} {
-		c, err := parse([]string{arg}, []string{"KEELSON_DATASTORE="})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(c.Warnings) != want {
-			t.Errorf("%s: the warnings are %q", arg, c.Warnings)
+func TestEmptyDatastoreVariableIsRefused(t *testing.T) {
+	for arg, isRefused := range map[string]bool{"--name=a": true, "--datastore=sqlite": false} {
+		if c, err := parse([]string{arg}, []string{"KEELSON_DATASTORE="}); (err != nil) != isRefused || len(c.Warnings) > 0 {
+			t.Errorf("%s: %v, and the warnings %q", arg, err, c.Warnings)
 		}
 	}
 }

@@ -20,8 +20,6 @@ func TestEtcdVariables(t *testing.T) {
 	}{
 		{"alone", nil, []string{"ETCD_NAME=etcd"}, "etcd", nil, []string{"ETCD_NAME"}},
 		{"empty", []string{"--data-dir=/d"}, []string{"ETCD_NAME="}, "default", nil, nil},
-		{"empty, and the directory's name", nil, []string{"ETCD_NAME="}, "default",
-			[]string{"ETCD_NAME is empty, so its default applies: give it a value, or remove it"}, nil},
 		{"beside its own", nil, []string{"ETCD_NAME=etcd", "KEELSON_NAME=own"}, "own",
 			[]string{"ETCD_NAME is ignored, because KEELSON_NAME is set: remove one of them"}, nil},
 		{"beside the same", nil, []string{"ETCD_NAME=x", "KEELSON_NAME=x"}, "x", nil, nil},
@@ -70,7 +68,7 @@ func TestAsEtcdIsStarted(t *testing.T) {
 		{"defaults", []string{"--logger=zap", "--strict-reconfig-check", "--pre-vote=true", "--auto-tls=false", "--proxy=off", "--wal-dir="}, nil, nil},
 		{"flags", []string{"-max-wals", "7", "--experimental-compaction-batch-limit=1", "-unsafe-no-fsync", "--name=x"}, nil, []string{"compaction-batch-limit", "max-wals", "unsafe-no-fsync"}},
 		{"variables", nil, []string{"ETCD_MAX_WALS=7", "ETCD_EXPERIMENTAL_MEMORY_MLOCK=True", "KEELSON_LOGGER=x", "ETCD_NAME=x"}, []string{"logger", "max-wals", "memory-mlock"}},
-		{"file", file("max-wals: 7\nlogger: zap\nname: x\ndata-dir:\nclient-transport-security:\n  auto-tls: false\n  client-cert-file: x\nsocket-options:\n"), nil, []string{"client-cert-file", "max-wals"}},
+		{"file", file("max-wals: 7\nlogger: zap\nname: x\nwal-dir:\nclient-transport-security:\n  auto-tls: false\n  client-cert-file: x\nsocket-options:\n"), nil, []string{"client-cert-file", "max-wals"}},
 		{"what is so anyway", []string{"--data-dir=/d", "--wal-dir=/d/member/wal", "--socket-reuse-port"}, nil, []string{"wal-dir"}},
 		{"gates", []string{"--feature-gates=PriorityRequest=true,FastLeaseKeepAlive=true", "--feature-gates=LeaseCheckpoint=true"}, nil, []string{"feature-gates=LeaseCheckpoint", "feature-gates=PriorityRequest"}},
 	} {

@@ -254,7 +254,7 @@ func (f *fileParser) known(name string) bool {
 
 // isSetting reports whether a variable or the file can set a flag.
 func isSetting(name string) bool {
-	return !slices.Contains([]string{"config-file", "help", "version", "check-config", "print-config"}, name)
+	return !slices.Contains([]string{"config-file", "help", "version", "check-config", "print-config", "show-secrets"}, name)
 }
 
 func (f *fileParser) addError(key *yaml.Node, err error) {

@@ -47,7 +47,8 @@ func (c *Config) storageFlags(f *pflag.FlagSet) {
 
 func (c *Config) clientFlags(f *pflag.FlagSet) {
 	s := &c.Server
-	listVar(f, &s.ListenClientURLs, "listen-client-urls", "comma-separated `URLs` on which to serve gRPC and HTTP; the schemes are http, https, unix and unixs (default unix://<data-dir>/"+embed.DefaultSocketName+","+embed.DefaultClientURL+")")
+	listVar(f, &s.ListenClientURLs, "listen-client-urls", "comma-separated `URLs` on which to serve gRPC and HTTP; "+
+		"the schemes are http, https, unix and unixs (default unix://<data-dir>/"+embed.DefaultSocketName+")")
 	listVar(f, &s.AdvertiseClientURLs, "advertise-client-urls", "client `URLs` to publish in the member list (default: the client URLs that other machines can reach)")
 	listVar(f, &s.ListenClientHTTPURLs, "listen-client-http-urls", "additional client `URLs` that are not published in the member list; unlike etcd, keelson also serves gRPC on them")
 	listVar(f, &s.ListenMetricsURLs, "listen-metrics-urls", "additional `URLs` that serve only /metrics and the health checks")
@@ -57,7 +58,8 @@ func (c *Config) clientFlags(f *pflag.FlagSet) {
 	f.BoolVar(&s.SocketReusePort, "socket-reuse-port", false, "allow other processes that also set SO_REUSEPORT to listen on the same ports")
 	f.Var((*invertedBool)(&s.NoGRPCGateway), "enable-grpc-gateway", "serve the JSON API under /v3/ on the client URLs")
 	f.Lookup("enable-grpc-gateway").NoOptDefVal = "true"
-	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in the Host header of HTTP requests without TLS; set this flag to prevent DNS rebinding (default all)")
+	listVar(f, &s.HostWhitelist, "host-whitelist", "`hosts` allowed in the Host header of HTTP requests without TLS, or * for all "+
+		"(default: all, except that web pages must use an IP address or one of the server's own names)")
 	listVar(f, &s.CORS, "cors", "`origins` of web pages that may use the JSON API, such as https://ui.example.com (default: only the server's own origin)")
 	f.DurationVar(&s.WatchProgressNotifyInterval, "watch-progress-notify-interval", s.WatchProgressNotifyInterval, "`time` between the progress notifications of an idle watch")
 	f.Var((*invertedBool)(&s.NoProgressFollowUp), "watch-progress-follow-up", "keep reporting new revisions for 100 ms after a progress request, which speeds up consistent reads; false behaves exactly like etcd")

@@ -37,11 +37,19 @@ func TestInstallations(t *testing.T) {
 				return strings.FieldsFunc(read(installation+"/"+name), func(r rune) bool { return r == '\n' })
 			}
 			c, err := parse(lines("args"), lines("env"))
+			if filepath.Base(installation) == "etcd-conf-sample" { // it names neither its data nor its cluster
+				if err == nil || strings.Count(err.Error(), "is empty: give it a value, or remove it") != 3 {
+					t.Fatalf("the sample: %v", err)
+				}
+				values["CONFIG"] = writeFile(t, strings.NewReplacer("\ndata-dir:\n", "\n", "\ninitial-cluster:\n", "\n", "\ndiscovery-srv:", "").
+					Replace(read(installation+"/config.yaml")))
+				c, err = parse(lines("args"), nil)
+			}
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, warning := range c.Warnings {
-				if strings.Contains(warning, " is empty") && filepath.Base(installation) != "etcd-conf-sample" { // which names no data-dir
+				if strings.Contains(warning, " is empty") {
 					t.Error(warning)
 				}
 				t.Log(warning)

@@ -47,9 +47,8 @@ var samples = map[string]string{
 }
 
 // harmlessIfEmpty are the settings without which a server has the same data, backups and restrictions.
-var harmlessIfEmpty = strings.Fields(`advertise-client-urls auto-compaction-retention auto-tls cipher-suites cors discovery-srv enable-pprof
-	feature-gates initial-cluster-token listen-client-http-urls listen-metrics-urls log-format log-level log-outputs metrics peer-auto-tls
-	peer-client-cert-auth tls-max-version wal-dir`)
+var harmlessIfEmpty = strings.Fields(`auto-compaction-retention auto-tls cipher-suites cors enable-pprof feature-gates
+	initial-cluster-token log-format log-level log-outputs metrics peer-auto-tls peer-client-cert-auth tls-max-version wal-dir`)
 
 type outcome struct {
 	config *Config
@@ -168,7 +167,7 @@ func intention(f *pflag.Flag, all []profile) (string, profile, loader) {
 	}
 	value := samples[f.Value.Type()]
 	if units.IsSize(f) {
-		value = "1000000000"
+		value = "500000000"
 	}
 	for _, p := range all {
 		if got, _ := flagSource.load(p, f.Name, value, (*Config).Load); got.err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -50,23 +51,19 @@ func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 	var files []*logFile
 	terminal := len(l.Outputs) > 0
 	for _, path := range l.Outputs {
-		switch path {
-		case "stderr", "default", "systemd/journal": // the journal has a service's stderr
-			outputs = append(outputs, os.Stderr)
-			terminal = terminal && isatty.IsTerminal(os.Stderr.Fd())
-		case "stdout":
-			outputs = append(outputs, os.Stdout)
-			terminal = terminal && isatty.IsTerminal(os.Stdout.Fd())
-		default:
-			f, err := openLogFile(path)
-			if err != nil {
-				return nil, nil, Usagef("%s", err)
-			}
-			file := new(logFile)
-			file.Store(f)
-			outputs, files = append(outputs, file), append(files, file)
-			terminal = false
+		if stream := streamOf(path); stream != nil {
+			outputs = append(outputs, stream)
+			terminal = terminal && isatty.IsTerminal(stream.Fd())
+			continue
 		}
+		f, err := openLogFile(path)
+		if err != nil {
+			return nil, nil, Usagef("%s", err)
+		}
+		file := new(logFile)
+		file.Store(f)
+		outputs, files = append(outputs, file), append(files, file)
+		terminal = false
 	}
 	level, err := logrus.ParseLevel(l.Level)
 	if err != nil {
@@ -84,6 +81,22 @@ func (l Log) Open() (logger *logrus.Logger, reopen func() error, err error) {
 		})
 	}
 	return logger, func() error { return reopenLogFiles(files) }, nil
+}
+
+// Files returns the outputs that are files.
+func (l Log) Files() []string {
+	return slices.DeleteFunc(slices.Clone(l.Outputs), func(output string) bool { return streamOf(output) != nil })
+}
+
+// streamOf returns nil if output names a file.
+func streamOf(output string) *os.File {
+	switch output {
+	case "stderr", "default", "systemd/journal": // the journal has a service's stderr
+		return os.Stderr
+	case "stdout":
+		return os.Stdout
+	}
+	return nil
 }
 
 func openLogFile(path string) (*os.File, error) {

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -93,9 +92,7 @@ func TestPaths(t *testing.T) {
 
 	// A server that keeps its data under the unexpanded name must find it again.
 	for _, value := range []string{"~/data", "$STATE_DIRECTORY", "$UNSET", "data/${UNSET}"} {
-		if err := os.MkdirAll(filepath.FromSlash(value), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		testaid.WriteFiles(t, value, map[string]string{"keelson.db": ""})
 		if c, err := dataDir(value); err != nil || c.Server.DataDir != value || len(c.Warnings) != 1 {
 			t.Errorf("%s exists: %+v, %v", value, c, err)
 		}
@@ -231,7 +228,7 @@ func TestLeftoverThatExists(t *testing.T) {
 		if c, err := parse([]string{"--data-dir=" + dir}, nil); err == nil && c.Server.DataDir == dir {
 			t.Errorf("%q would be created", dir)
 		}
-		testaid.Must(t, os.Mkdir(dir, 0o700))
+		testaid.WriteFiles(t, dir, map[string]string{"keelson.db": ""})
 		if c, err := parse([]string{"--data-dir=" + dir}, nil); err != nil || c.Server.DataDir != dir || len(c.Warnings) != 1 {
 			t.Errorf("%q exists: %q, %q, %v", dir, c.Server.DataDir, c.Warnings, err)
 		}
@@ -260,8 +257,9 @@ func TestJudgedValues(t *testing.T) {
 		{args: snapshots + "s3/backups"},
 		{args: "--continuous-backup=0", refusal: "write ./0"},
 		{args: "--name=${NAME}", refusal: "not expanded"},
-		{args: "--name=${NAME} --data-dir=data", warning: "not expanded"},
-		{args: "--name=${NAME} --datastore=postgres://u@127.0.0.1/d", warning: "not expanded"},
+		{args: "--name=${NAME} --data-dir=data", refusal: "not expanded"},
+		{args: "--name=${NAME} --datastore=postgres://u@127.0.0.1/d", refusal: "not expanded"},
+		{args: "--initial-cluster-token=${NAME}", warning: "not expanded"},
 		{args: "--history-retention=6m", warning: "m means minutes"},
 		{args: "--history-retention=30m"},
 		{args: "--history-retention=90s"},

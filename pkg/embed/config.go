@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -33,7 +34,6 @@ import (
 // Defaults that keelson's commands need. Programs use DefaultConfig.
 const (
 	DefaultDatastore  = "sqlite"
-	DefaultClientURL  = "http://127.0.0.1:2379"
 	DefaultSocketName = "keelson.sock"
 	DefaultQuotaBytes = server.DefaultQuotaBytes
 )
@@ -48,7 +48,7 @@ const (
 var ErrConfig = driver.ErrConfig
 
 // Config says what to serve and where. The zero value serves SQLite in
-// ./default.keelson on a unix socket there and on http://127.0.0.1:2379;
+// ./default.keelson, only on a unix socket there;
 // every field's zero value means its default. Field comments name the
 // command's flag.
 type Config struct {
@@ -92,6 +92,7 @@ type Config struct {
 
 	// Waived names backup flags, such as "continuous-backup", that are off or at their default on purpose. Otherwise
 	// a server reports it as a problem that it lacks a setting which a server on the same data has had.
+	// Without "history-max-bytes", the default size does not shrink a history that had a larger one.
 	Waived []string
 
 	// LazySync is how long lease renewals and Events may stay unsynced after they are acknowledged
@@ -157,7 +158,7 @@ type Config struct {
 	SelfSignedCertValidity uint
 
 	// HostWhitelist are the hosts that requests by HTTP without TLS may be for
-	// (--host-whitelist); empty, or one "*", allows all.
+	// (--host-whitelist); "*" allows all. If it is empty, only web pages are limited, to the server's own names.
 	HostWhitelist []string
 	// CORS are the origins, beside the server's own, whose web pages may use the JSON
 	// API (--cors). "*" adds none.
@@ -187,7 +188,6 @@ type settings struct {
 	data           driver.Config
 	etcd           string // the directory whose data is to be taken over; see findEtcd
 	etcdDefaultDir string // where an etcd would have its data; empty if DataDir was set
-	noSocket       bool   // the path of the default one is too long
 	client         []endpoint.URL
 	metrics        []endpoint.URL
 	http           []endpoint.URL // of ListenClientHTTPURLs
@@ -357,13 +357,20 @@ func (s *settings) validateData() error {
 	return s.place.Validate(&s.data)
 }
 
+// DefaultSocket returns the URL that a server without ListenClientURLs serves. It may change in any release.
+func (c Config) DefaultSocket() string {
+	c.setDefaults()
+	dir, _ := filepath.Abs(cmp.Or(c.DataDir, c.Name+".keelson")) // resolveData reports a failure
+	return endpoint.URL{Scheme: "unix", Address: filepath.Join(dir, DefaultSocketName)}.String()
+}
+
 func (s *settings) resolveURLs() (err error) {
 	if len(s.ListenClientURLs) == 0 {
-		s.ListenClientURLs = []string{DefaultClientURL}
-		socket := endpoint.URL{Scheme: "unix", Address: filepath.Join(s.DataDir, DefaultSocketName)}
-		if s.noSocket = len(socket.Address) > listen.MaxSocketPath; !s.noSocket {
-			s.ListenClientURLs = []string{socket.String(), DefaultClientURL}
+		if len(filepath.Join(s.DataDir, DefaultSocketName)) > listen.MaxSocketPath {
+			return fmt.Errorf("the path of a socket in the data directory would exceed the system's limit of %d bytes: "+
+				"name a shorter one, as in --listen-client-urls=unix:///run/keelson.sock", listen.MaxSocketPath)
 		}
+		s.ListenClientURLs = []string{s.DefaultSocket()}
 	}
 	if s.client, err = listen.ParseURLs(s.ListenClientURLs); err != nil {
 		return fmt.Errorf("--listen-client-urls: %w", err)

@@ -180,8 +180,6 @@ func (s *settings) judgeValues() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf(format, args...))
 		}
 	}
-	warnIf(s.noSocket, "no unix socket is created in the data directory: its path would exceed the system's limit of %d bytes; "+
-		"set a shorter one with --listen-client-urls=unix:///run/keelson.sock", listen.MaxSocketPath)
 	warnIf(len(s.unreachable) > 0, "clients cannot connect to %s, so the member list has other URLs: "+
 		"set --advertise-client-urls to an address that clients reach", strings.Join(s.unreachable, ","))
 	warnIf(len(s.weakSuites) > 0, "these cipher suites are insecure, and keelson does not offer them: remove %s from --cipher-suites",

@@ -158,16 +158,14 @@ func checkAddresses(ctx context.Context, c *Config) error {
 
 // checkSocket does not create the socket itself: scripts take its appearance for readiness.
 func checkSocket(ctx context.Context, u endpoint.URL, opt listen.SocketOptions) error {
-	if path, err := filepath.Abs(u.Address); err == nil && len(path) > listen.MaxSocketPath {
-		return fmt.Errorf("%w: %s is longer than the %d bytes of a unix socket's path: choose a shorter one", takeover.ErrRefused, path, listen.MaxSocketPath)
+	path, _ := filepath.Abs(u.Address) // resolve has done the same
+	if err := checkSocketPath(path); err != nil {
+		return fmt.Errorf("%w: %w", takeover.ErrRefused, err)
 	}
 	if strings.Trim(opt.Group, "0123456789") != "" {
 		if _, err := user.LookupGroup(opt.Group); err != nil {
 			return fmt.Errorf("%w: KEELSON_UNIX_SOCKET_GROUP: %w: use a group this machine knows, or its number", takeover.ErrRefused, err)
 		}
-	}
-	if info, err := os.Lstat(u.Address); err == nil && info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%w: %s is not a socket: remove it or choose another path", takeover.ErrRefused, u.Address)
 	}
 	switch conn, err := opt.Host.OS().Dial(ctx, net.Dialer{}, "unix", u.Address); {
 	case err == nil:

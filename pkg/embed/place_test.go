@@ -46,22 +46,17 @@ func TestAnyDirectoryName(t *testing.T) {
 	}
 }
 
-// TestLongDirectoryName: a directory whose path is too long for a socket has none,
-// which is said, and the rest works.
+// TestLongDirectoryName: a directory whose path is too long for a socket needs another address.
 func TestLongDirectoryName(t *testing.T) {
 	t.Parallel()
-	data := filepath.Join(testaid.ShortDir(t), strings.Repeat("x", 200))
-	s, err := Config{DataDir: data}.resolve()
-	if err != nil || !s.noSocket || len(s.client) != 1 || s.client[0].Network() != "tcp" {
-		t.Fatalf("%+v, %v", s, err)
+	cfg := Config{DataDir: filepath.Join(testaid.ShortDir(t), strings.Repeat("x", 200))}
+	if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "--listen-client-urls") {
+		t.Fatalf("without an address: %v", err)
 	}
-	s.ListenClientURLs = []string{"http://127.0.0.1:0"}
-	server, _ := start(t, s.Config)
+	cfg.ListenClientURLs = []string{"http://127.0.0.1:0"}
+	server, _ := start(t, cfg)
 	if _, err := clientOf(t, server).Put(testaid.Context(t), "k", "v"); err != nil {
 		t.Error(err)
-	}
-	if warnings := (Config{DataDir: data}).Judge(); !strings.Contains(strings.Join(warnings, "\n"), "no unix socket is created") {
-		t.Errorf("the warnings are %q", warnings)
 	}
 }
 

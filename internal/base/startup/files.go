@@ -42,10 +42,15 @@ func pathOf(h system.Host, uid int, u endpoint.URL) string {
 		} else if host == "localhost" {
 			host = "127.0.0.1"
 		}
-		namespace, _ := os.Readlink(h.Path("/proc/self/ns/net")) // only Linux has several
-		address = namespace + net.JoinHostPort(host, port)
+		address = networkOf(h) + net.JoinHostPort(host, port)
 	}
 	return fmt.Sprintf("%s%.12x", prefix(h, uid), sha256.Sum256([]byte(address)))
+}
+
+// networkOf names the network namespace of this process.
+func networkOf(h system.Host) string {
+	namespace, _ := os.Readlink(h.Path("/proc/self/ns/net")) // only Linux has several
+	return namespace
 }
 
 // open returns nil unless path is a file of this user: anyone can write to its directory.
@@ -89,18 +94,22 @@ func isLocked(f *os.File) bool {
 	return syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
 }
 
-// newest returns the note for url that was written last, or nil. Notes advise commands, so only
-// those of this user and of the service count.
-func newest(h system.Host, url string) *os.File {
+// trustedUsers returns those whose notes count. Notes advise commands, so they are only this user and the service's.
+func trustedUsers() []int {
 	users := []int{os.Geteuid()}
 	if service, err := user.Lookup(serviceUser); err == nil {
 		uid, _ := strconv.Atoi(service.Uid) // always a number on Unix
 		users = append(users, uid)
 	}
+	return users
+}
+
+// newest returns the note for url that was written last, or nil.
+func newest(h system.Host, url string) *os.File {
 	var found *os.File
 	var last time.Time
 	for _, u := range listenersFor(h, url) {
-		for _, uid := range users {
+		for _, uid := range trustedUsers() {
 			f, written := open(pathOf(h, uid, u), os.O_RDONLY, uid)
 			if written.After(last) {
 				found, f, last = f, found, written

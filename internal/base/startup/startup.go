@@ -5,6 +5,8 @@
 // memory, because a full or missing disk is a common reason, and so that none survives a reboot.
 // A server that cannot write its notes runs without them.
 //
+// A server that was given no address also announces its socket there, so that commands find it.
+//
 // A Run tells a server whether its own earlier runs were a crash loop.
 package startup
 
@@ -54,8 +56,9 @@ type Note struct {
 	host system.Host
 
 	mu    sync.Mutex
-	state State      // mu
-	files []*os.File // mu
+	state State        // mu
+	named announcement // mu
+	files []*os.File   // mu
 }
 
 type noteKey struct{}
@@ -155,7 +158,10 @@ func (n *Note) End(failure error) {
 }
 
 func (n *Note) write() {
-	data, _ := json.Marshal(n.state) // it has only strings and times
+	data, _ := json.Marshal(struct { // it has only strings and times
+		State
+		announcement
+	}{n.state, n.named})
 	for _, f := range n.files {
 		written, _ := f.WriteAt(data, 0)
 		_ = f.Truncate(int64(written))

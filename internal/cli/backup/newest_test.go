@@ -95,7 +95,7 @@ func TestStartupSkipsOnlyDamagedSnapshots(t *testing.T) {
 			s.outrun(log)
 			flags, last := []string{"--snapshot-retention=" + c.retention}, s.revision
 			if !c.log {
-				flags = append(flags, "--continuous-backup=")
+				flags = append(flags, "--continuous-backup=none")
 			}
 			truncate(t, snapshotsAt(snapshots, last))
 			damaged := len(snapshotsAt(snapshots, last))
@@ -288,7 +288,7 @@ func TestStartupNeedsKeyOfNewestSnapshot(t *testing.T) {
 	for _, setting := range encryption(t, true) {
 		keys = append(keys, "--"+strings.Replace(setting, ": ", "=", 1))
 	}
-	s.live("shipped", "sealed", append(keys, "--continuous-backup=")...)
+	s.live("shipped", "sealed", append(keys, "--continuous-backup=none")...)
 	s.stop()
 	s.loseDisk()
 	s.refuses("no private key fits")

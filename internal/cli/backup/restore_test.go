@@ -139,7 +139,7 @@ func TestRestoreChoosesAndSurvivesDamage(t *testing.T) {
 	clitest.Settles(t, clitest.ExitOK, s.restore+"--dry-run", "/log (verified)", "revision 3")
 	shows(t, clitest.ExitOK, s.restore+"--dry-run --at=2026-01-03T00:00:00Z", ".db (verified)")
 	s.stop()
-	s.start("--continuous-backup=", "--backup-encrypt-to=")
+	s.start("--continuous-backup=none", "--backup-encrypt-to=none")
 	s.swap("shipped", "unshipped")
 	newest := s.save(own + "-4-20990102T060000Z.db")
 	s.stop()

@@ -6,7 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
+	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -21,6 +24,25 @@ func (s *Service) CanRead(ctx context.Context, path string) error {
 // CanWrite is CanRead for creating files in the directory at path.
 func (s *Service) CanWrite(ctx context.Context, path string) error {
 	return s.test(ctx, `test -w "$1" && test -x "$1"`, path)
+}
+
+// CanAppend is CanRead for writing to the file at path.
+func (s *Service) CanAppend(ctx context.Context, path string) error {
+	return s.test(ctx, `test -w "$1"`, path)
+}
+
+// Provides reports whether the service gets the directory at path, or one above it, at each start.
+func (s *Service) Provides(path string) bool { return isUnder(path, s.Provided) }
+
+// Confines reports whether systemd's sandbox keeps the service from writing at path, which exists.
+func (s *Service) Confines(path string) bool {
+	target, _ := filepath.EvalSymlinks(path) // path itself still counts
+	allowed := slices.Concat(s.Writable, s.Provided)
+	return s.Writable != nil && !isUnder(path, allowed) && !isUnder(target, allowed)
+}
+
+func isUnder(path string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/") })
 }
 
 // test asks the kernel, which also knows the ACLs and the directories on the way.

@@ -22,6 +22,9 @@ type Service struct {
 	Groups        []string // of the unit, besides those of the user
 	Args, Environ []string
 	Systemd       bool
+
+	Provided []string // the directories that the service is given at each start
+	Writable []string // if not nil, systemd's sandbox lets it write only here and in Provided
 }
 
 // Command returns the shell command for a verb such as start or stop.
@@ -77,14 +80,32 @@ func Find(root fs.FS, configFile string) (*Service, error) {
 		s.User = name
 	}
 	s.Groups = words(strings.Join(slices.Concat(unit["Group"], unit["SupplementaryGroups"]), " "))
+	s.readDirectories(unit)
 	if start := words(variable.ReplaceAllStringFunc(strings.Join(unit["ExecStart"], " "), s.expand)); len(start) > 0 {
 		s.Args = start[1:]
 	} else if _, missing := fs.Stat(root, PackagedConfig[1:]); errors.Is(missing, fs.ErrNotExist) {
 		return nil, err
 	} else {
 		s.Name, s.User, s.Args, s.Systemd = "keelson", "keelson", []string{"--config-file=" + PackagedConfig}, false
+		s.Provided = append(s.Provided, "/var/lib/keelson", "/run/keelson") // as packaging/openrc does
 	}
 	return s, err
+}
+
+func (s *Service) readDirectories(unit map[string][]string) {
+	s.Provided = []string{"/var/backups/" + strings.Replace(s.Name, "@", "-", 1)} // the packaged units make it
+	for directive, parent := range map[string]string{"StateDirectory": "/var/lib", "RuntimeDirectory": "/run", "LogsDirectory": "/var/log"} {
+		for _, name := range words(strings.Join(unit[directive], " ")) {
+			s.Provided = append(s.Provided, path.Join(parent, name))
+		}
+	}
+	if modes := unit["ProtectSystem"]; len(modes) == 0 || modes[len(modes)-1] != "strict" {
+		return
+	}
+	s.Writable = []string{"/dev", "/tmp", "/var/tmp"}
+	for _, item := range words(strings.Join(slices.Concat(unit["ReadWritePaths"], unit["BindPaths"]), " ")) {
+		s.Writable = append(s.Writable, path.Clean(strings.TrimLeft(item[strings.Index(item, ":")+1:], "-+")))
+	}
 }
 
 func (s *Service) expand(reference string) string {

@@ -1,7 +1,6 @@
 package kinemode
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"io"
@@ -50,7 +49,7 @@ type settings struct {
 	certFile, keyFile, trustedCAFile     string
 	notifyInterval, compactInterval      time.Duration
 	profiling, plainMetrics              bool
-	debug, version                       bool
+	debug, version, plaintext            bool
 
 	idle []string          // the idleFlags that were given
 	own  map[string]string // the values of keelson's own flags, by name
@@ -61,16 +60,17 @@ func (s *settings) flags() *flag.FlagSet {
 	f := flag.NewFlagSet(Name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	f.StringVar(&s.endpoint, "endpoint", "", "`URL` of the database: sqlite://, postgres://, mysql:// or memory:// (default sqlite://db/state.db)")
-	f.StringVar(&s.listen, "listen-address", "0.0.0.0:2379", "`address` for clients: host:port or unix://path")
+	f.StringVar(&s.listen, "listen-address", "", "`address` for clients: host:port or unix://path (required)")
 	f.StringVar(&s.database.CAFile, "ca-file", "", "CA `file` of the database")
 	f.StringVar(&s.database.CertFile, "cert-file", "", "certificate `file` to present to the database")
 	f.StringVar(&s.database.KeyFile, "key-file", "", "key `file` of that certificate")
 	f.BoolVar(&s.database.SkipVerify, "skip-verify", false, "do not verify the certificate of MySQL")
+	f.BoolVar(&s.plaintext, "allow-plaintext", false, "accept a database on another machine that offers no TLS, if you cannot say so in its URL")
 	f.IntVar(&s.database.MaxConnections, "datastore-max-open-connections", 0, "`number` of pooled connections to the database, if lower than 8")
 	f.StringVar(&s.certFile, "server-cert-file", "", "certificate `file` to present to clients")
 	f.StringVar(&s.keyFile, "server-key-file", "", "key `file` of that certificate")
 	f.StringVar(&s.trustedCAFile, "trusted-ca-file", "", "CA `file`: clients must present a certificate signed by this CA")
-	f.StringVar(&s.metrics, "metrics-bind-address", ":8080", "`address` for metrics; 0 disables them")
+	f.StringVar(&s.metrics, "metrics-bind-address", "0", "`address` for metrics, such as :8080; 0 disables them")
 	f.BoolVar(&s.profiling, "metrics-enable-profiling", false, "serve /debug/pprof/ on both addresses")
 	f.BoolVar(&s.plainMetrics, "metrics-ignore-tls-config", false, "serve metrics without TLS")
 	f.DurationVar(&s.notifyInterval, "watch-progress-notify-interval", 5*time.Second, "`time` between the progress notifications of an idle watch")
@@ -80,14 +80,15 @@ func (s *settings) flags() *flag.FlagSet {
 	return f
 }
 
-var help = `Run as a replacement for kine, with kine's flags and defaults. A keelson binary named kine does the same.
+var help = `Run as a replacement for kine, with kine's flags. A keelson binary named kine does the same.
+Unlike kine, it opens no port that you do not name.
 The first start takes over kine's data, and any kine that still runs on it fails from then on. To return to kine, use keelson export.
 
 Every flag is also a variable, such as KINE_LISTEN_ADDRESS. keelson's own flags and variables also work, such as --snapshot-schedule.
 
 These flags are accepted without effect: --` + strings.Join(idleFlags, ", --") + "."
 
-// parse reads the command line and kine's variables. Most empty variables count as unset.
+// parse reads the command line and kine's variables. An empty variable counts as unset, unless checkSelections refuses it.
 func parse(args, environ []string) (*settings, error) {
 	s := &settings{}
 	f := s.flags()
@@ -97,16 +98,13 @@ func parse(args, environ []string) (*settings, error) {
 	f.Bool(noHealthKey, false, "")
 	var err error
 	f.VisitAll(func(one *flag.Flag) {
-		variable := "KINE_" + strings.ToUpper(strings.ReplaceAll(one.Name, "-", "_"))
+		variable := kineVariableOf(one.Name)
 		if value := cli.LookupEnviron(environ, variable); value != "" && f.Set(one.Name, value) != nil {
 			err = config.Usagef("%s=%q is not a valid value: keelson kine --help explains --%s", variable, value, one.Name)
 		}
 	})
 	if err != nil {
 		return nil, err
-	}
-	if slices.Contains(environ, "KINE_LISTEN_ADDRESS=") { // in kine a private socket, not the default's public port
-		s.listen = ""
 	}
 	f.BoolVar(&s.version, "version", false, "")
 	f.BoolVar(&s.version, "v", false, "")
@@ -128,7 +126,16 @@ func parse(args, environ []string) (*settings, error) {
 			err = config.Usagef("--%s is for kine's t4 driver, which keelson does not have: remove it", one.Name)
 		}
 	})
-	return s, err
+	if err != nil || s.version {
+		return s, err
+	}
+	if err := s.checkSelections(f, environ); err != nil {
+		return nil, err
+	}
+	if s.plaintext {
+		s.endpoint = allowingPlaintext(s.endpoint)
+	}
+	return s, nil
 }
 
 // translate returns keelson's configuration except for the datastore.
@@ -185,6 +192,9 @@ func (s *settings) serverArgs() ([]string, error) {
 	format, ok := map[string]string{"plain": "console", "json": "json"}[s.logFormat]
 	secure := s.certFile != ""
 	switch {
+	case s.listen == "":
+		return nil, config.Usagef("--listen-address is missing: name a socket, as in unix:///run/kine.sock, or a port. " +
+			"kine's default is --listen-address=0.0.0.0:2379, which gives everyone on the network full access")
 	case !ok:
 		return nil, config.Usagef("--log-format=%q: use plain or json", s.logFormat)
 	case secure != (s.keyFile != ""):
@@ -192,20 +202,23 @@ func (s *settings) serverArgs() ([]string, error) {
 	case s.trustedCAFile != "" && !secure:
 		return nil, config.Usagef("--trusted-ca-file needs --server-cert-file and --server-key-file: without TLS, no client is verified")
 	}
-	client, err := listenURL("listen-address", cmp.Or(s.listen, "unix://kine.sock"), secure)
+	client, err := listenURL("listen-address", s.listen, secure)
 	if err != nil {
 		return nil, err
 	}
 	args := []string{"--datastore=" + takeover.StandIn, "--auto-tls=false", "--listen-client-urls=" + client, "--log-format=" + format, "--watch-progress-notify-interval=" + s.notifyInterval.String()}
 	if s.metrics != "0" {
-		metrics, err := listenURL("metrics-bind-address", cmp.Or(s.metrics, ":8080"), secure && !s.plainMetrics)
+		metrics, err := listenURL("metrics-bind-address", s.metrics, secure && !s.plainMetrics)
 		if err != nil {
 			return nil, err
 		}
 		args = append(args, "--listen-metrics-urls="+metrics)
 	}
 	if secure {
-		args = append(args, "--cert-file="+s.certFile, "--key-file="+s.keyFile, "--trusted-ca-file="+s.trustedCAFile)
+		args = append(args, "--cert-file="+s.certFile, "--key-file="+s.keyFile)
+	}
+	if s.trustedCAFile != "" {
+		args = append(args, "--trusted-ca-file="+s.trustedCAFile)
 	}
 	if s.compactInterval > 0 {
 		args = append(args, "--auto-compaction-mode=periodic", "--auto-compaction-retention="+max(s.compactInterval, time.Second).String())

@@ -38,14 +38,20 @@ func TestFlags(t *testing.T) {
 	const secure = "--server-cert-file=s.crt --server-key-file=s.key "
 	for _, tt := range []struct{ line, environ, want string }{
 		{"", "ETCD_NAME=x KINE_PORT=tcp://10.0.0.1:1 KINE_DEBUG= AWS_REGION=x",
-			"[http://0.0.0.0:2379] [http://0.0.0.0:8080] notify=5s quota=-1 compact=0 cert= pprof=false log=console,info name=default idle=[]"},
+			"[http://0.0.0.0:2379] [] notify=5s quota=-1 compact=0 cert= pprof=false log=console,info name=default idle=[]"},
 		{"-listen-address unix://k,1.sock -metrics-bind-address 0", "", "[unix://./k%2C1.sock] []"},
 		{"--listen-address=tcp://[::1]:1", "KINE_LISTEN_ADDRESS=:2 KINE_METRICS_BIND_ADDRESS=127.0.0.1:3", "[http://[::1]:1] [http://127.0.0.1:3]"},
-		{"--listen-address=", "", "[unix://./kine.sock]"},
-		{"", "KINE_LISTEN_ADDRESS=", "[unix://./kine.sock]"},
+		{"--listen-address=", "", "--listen-address is empty"},
+		{"", "KINE_LISTEN_ADDRESS=", "KINE_LISTEN_ADDRESS is empty"},
+		{"--endpoint=", "", "--endpoint is empty"},
+		{"", "KINE_ENDPOINT=", "KINE_ENDPOINT is empty"},
+		{"--endpoint=postgres://u:secret@h/$(DB_SCHEMA)", "", "not expanded"},
+		{"--metrics-bind-address=", "", "--metrics-bind-address is empty"},
+		{secure + "--trusted-ca-file=", "", "--trusted-ca-file is empty"},
+		{"--ca-file= --cert-file= --key-file= --trusted-ca-file=", "", "history=0s []"},
 		{"--cert-file=db.crt --key-file=db.key", "", "cert= "},
-		{secure + "--listen-address=unix:///k", "", "[unixs:///k] [https://0.0.0.0:8080]"},
-		{secure + "--metrics-ignore-tls-config", "", "[https://0.0.0.0:2379] [http://0.0.0.0:8080]"},
+		{secure + "--listen-address=unix:///k", "KINE_METRICS_BIND_ADDRESS=:8080", "[unixs:///k] [https://0.0.0.0:8080]"},
+		{secure + "--metrics-ignore-tls-config", "KINE_METRICS_BIND_ADDRESS=:8080", "[https://0.0.0.0:2379] [http://0.0.0.0:8080]"},
 		{"--compact-interval=5m --debug --log-format=json", "KINE_METRICS_ENABLE_PROFILING=true", "compact=5m0s cert= pprof=true log=json,debug"},
 		{"--compact-interval=500ms", "", "compact=1s "},
 		{"--endpoint=mysql://u@tcp(h)/d?innodb_snapshot_isolation=off&wait_timeout=600", "", "idle=[]"},
@@ -80,8 +86,32 @@ func TestFlags(t *testing.T) {
 		{"postgres://u:secret@h", "", "only flags"},
 		{"--endpoint:postgres://u:secret@h", "", "malformed"},
 	} {
-		if got := outcome(t, tt.line, strings.Fields(tt.environ)...); !strings.Contains(got, tt.want) {
+		environ := strings.Fields(tt.environ)
+		if !strings.Contains(tt.environ, "KINE_LISTEN_ADDRESS") {
+			environ = append(environ, "KINE_LISTEN_ADDRESS=0.0.0.0:2379")
+		}
+		if got := outcome(t, tt.line, environ...); !strings.Contains(got, tt.want) {
 			t.Errorf("%s %s:\n got %s\nwant %s", tt.environ, tt.line, got, tt.want)
+		}
+	}
+	if got := outcome(t, ""); !strings.Contains(got, "--listen-address is missing") {
+		t.Errorf("without an address: %s", got)
+	}
+}
+
+func TestAllowPlaintext(t *testing.T) {
+	for endpoint, added := range map[string]string{
+		"postgres://u:a?b@h/d":             "?sslmode=prefer",
+		"postgres://u@h/d?search_path=a":   "&sslmode=prefer",
+		"postgres://u@h/d?sslmode=require": "",
+		"mysql://u@tcp(h)/d":               "?tls=preferred",
+		"mysql://u@tcp(h)/d?tls=true":      "",
+		"mysql://":                         "",
+		"sqlite://state.db":                "",
+	} {
+		s, err := parse([]string{"--allow-plaintext", "--endpoint=" + endpoint}, nil)
+		if err != nil || s.endpoint != endpoint+added {
+			t.Errorf("%s: %+v, %v", endpoint, s, err)
 		}
 	}
 }

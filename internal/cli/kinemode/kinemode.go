@@ -1,5 +1,5 @@
-// Package kinemode runs the server in kine's place: with kine's flags, variables and
-// defaults, on the data that kine has left.
+// Package kinemode runs the server in kine's place: with kine's flags and
+// variables, on the data that kine has left.
 //
 // Some names have other meanings in keelson and etcd: kine's --cert-file is for the database.
 // So the mode follows from the program's name or a subcommand, never from the flags.

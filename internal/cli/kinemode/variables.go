@@ -14,6 +14,11 @@ func variableOf(flag string) string {
 	return config.EnvPrefix + strings.ToUpper(strings.ReplaceAll(strings.TrimPrefix(flag, "--"), "-", "_"))
 }
 
+// kineVariableOf is variableOf for one of kine's flags.
+func kineVariableOf(flag string) string {
+	return "KINE_" + strings.TrimPrefix(variableOf(flag), config.EnvPrefix)
+}
+
 // inheritTLS takes the files that kine's flags do not name from keelson's variables.
 func (s *settings) inheritTLS(environ []string) {
 	for flag, file := range map[string]*string{"cert-file": &s.certFile, "key-file": &s.keyFile, "trusted-ca-file": &s.trustedCAFile} {

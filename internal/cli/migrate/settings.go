@@ -27,6 +27,9 @@ func withSettings(service *installed.Service, added [][2]string) (*cli.DataFlags
 	args := slices.Clone(service.Args)
 	for _, setting := range added {
 		args = append(args, "--"+setting[0]+"="+setting[1])
+		if setting[1] == "" {
+			flags.Config.Unset = append(flags.Config.Unset, setting[0])
+		}
 	}
 	return flags, flags.Flags.Parse(config.Args(args, flags.Flags))
 }

@@ -2,64 +2,108 @@ package root
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/net/listen"
 )
-
-// stateDirectory is given to the service's user by systemd, at each start.
-const stateDirectory = "/var/lib/keelson"
 
 // namedPath matches an absolute path that is an item of a list, or a parameter as in a database's URL.
 var namedPath = regexp.MustCompile(`(?:^|[,=])(/[^,&]*)`)
 
-// checkAccess finds the files that root can use, and the service's user cannot. A backup location is only worth a warning,
-// because the server starts without it.
-func checkAccess(cmd *cobra.Command, c *config.Config, service *installed.Service) (err error) {
-	if service == nil {
-		return nil
-	}
-	var unknown error
-	judge := func(result error, flag, verb, path string) error {
-		if !errors.Is(result, installed.ErrDenied) {
-			unknown = cmp.Or(unknown, result)
-			return nil
+// accessCheck tries the files of the settings as the service would.
+type accessCheck struct {
+	service *installed.Service
+	unknown error // why this process could not try one
+}
+
+// checkAccess finds the files and directories that the server cannot use, even if root can. A backup location that the start
+// does not need is only worth a warning.
+func checkAccess(ctx context.Context, flags *pflag.FlagSet, c *config.Config, service *installed.Service) error {
+	a := accessCheck{service: cmp.Or(service, &installed.Service{User: fmt.Sprint(os.Geteuid())})}
+	dirs, err := c.Server.Directories()
+	for _, d := range dirs {
+		if denied := a.directory(ctx, d); d.Needed {
+			err = errors.Join(err, denied)
+		} else if denied != nil {
+			c.Warnings = append(c.Warnings, denied.Error())
 		}
-		return fmt.Errorf("--%s: the service's user cannot %s %s: run chown %s %s, and check the directories above it",
-			flag, verb, path, service.User, shellquote.Word(path))
 	}
-	cmd.Flags().Visit(func(f *pflag.Flag) {
+	for _, path := range c.Log.Files() {
+		err = errors.Join(err, a.logFile(ctx, cli.Absolute(path)))
+	}
+	flags.Visit(func(f *pflag.Flag) {
 		for _, path := range pathsOf(f, c) {
-			info, missing := os.Stat(path)
-			switch {
-			case missing != nil:
-			case info.Mode().IsRegular():
-				err = errors.Join(err, judge(service.CanRead(cmd.Context(), path), f.Name, "read", path))
-			case !info.IsDir(), path == stateDirectory && service.Systemd:
-			case f.Name == "data-dir", f.Name == "wal-dir":
-				err = errors.Join(err, judge(service.CanWrite(cmd.Context(), path), f.Name, "write to", path))
-			case slices.Contains([]string{"snapshot-dir", "continuous-backup", "witness"}, f.Name):
-				if denied := judge(service.CanWrite(cmd.Context(), path), f.Name, "write to", path); denied != nil {
-					c.Warnings = append(c.Warnings, denied.Error())
-				}
+			if info, missing := os.Stat(path); missing == nil && info.Mode().IsRegular() && f.Name != "log-outputs" {
+				err = errors.Join(err, a.judge(a.service.CanRead(ctx, path), "--"+f.Name, "read", path), listen.CheckBundle(path))
 			}
 		}
 	})
-	if unknown != nil {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("cannot check the files as the user %s, which takes root: %v", service.User, unknown))
+	if a.unknown != nil && service != nil {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("cannot check the files as the user %s, which takes root: %v", service.User, a.unknown))
 	}
 	return err
+}
+
+// directory checks that the service can write to d, or create it.
+func (a *accessCheck) directory(ctx context.Context, d service.Directory) error {
+	path := cli.Absolute(d.Path)
+	nearest := path
+	info, err := os.Stat(nearest)
+	for ; err != nil && nearest != filepath.Dir(nearest); info, err = os.Stat(nearest) {
+		nearest = filepath.Dir(nearest)
+	}
+	switch {
+	case err != nil:
+		return err
+	case !info.IsDir():
+		return fmt.Errorf("%s: %s is not a directory", d.Flag, nearest)
+	case a.service.Provides(path) && (d.Flag != "--snapshot-dir" || nearest != path): // the unit leaves an existing one alone
+		return nil
+	case a.service.Confines(nearest):
+		return fmt.Errorf("%s: systemd's sandbox keeps the service from writing to %s: create it, and add it to ReadWritePaths "+
+			"with systemctl edit %s", d.Flag, path, a.service.Name)
+	case nearest == path:
+		return a.judge(a.service.CanWrite(ctx, path), d.Flag, "write to", path)
+	case errors.Is(a.service.CanWrite(ctx, nearest), installed.ErrDenied):
+		return fmt.Errorf("%s: the service's user cannot create %s: run install -d -m 700 -o %s %s",
+			d.Flag, path, shellquote.Word(a.service.User), shellquote.Word(path))
+	}
+	return nil
+}
+
+// logFile checks that the service can open the log at path, whose directory it does not create.
+func (a *accessCheck) logFile(ctx context.Context, path string) error {
+	const flag = "--log-outputs"
+	dir := filepath.Dir(path)
+	if _, err := os.Stat(path); err == nil {
+		return a.judge(a.service.CanAppend(ctx, path), flag, "write to", path)
+	}
+	if _, err := os.Stat(dir); err != nil && !a.service.Provides(dir) {
+		return fmt.Errorf("%s: %w", flag, err)
+	}
+	return a.directory(ctx, service.Directory{Flag: flag, Path: dir})
+}
+
+func (a *accessCheck) judge(result error, flag, verb, path string) error {
+	if !errors.Is(result, installed.ErrDenied) {
+		a.unknown = cmp.Or(a.unknown, result)
+		return nil
+	}
+	return fmt.Errorf("%s: the service's user cannot %s %s: run chown %s %s, and check the directories above it",
+		flag, verb, path, shellquote.Word(a.service.User), shellquote.Word(path))
 }
 
 // pathsOf returns the paths in a flag's value that the service opens.

@@ -28,6 +28,8 @@ import (
 const (
 	checkFlag = "check-config" // config.Read reads this file in place of the configuration file
 	printFlag = "print-config"
+
+	secretsFlag = "show-secrets" // for printFlag
 )
 
 // checkConfig judges a file as if the installed service restarted with it.
@@ -52,7 +54,7 @@ func checkConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	s := &c.Server
 	err := errors.Join(
 		cli.CheckAddresses(s.Host, slices.Concat(s.ListenClientURLs, s.ListenClientHTTPURLs, s.ListenMetricsURLs, s.Cluster.ListenPeerURLs)),
-		checkSecrets(s), checkAccounts(s), checkAccess(cmd, c, service), checkSameData(cmd, c, environ))
+		checkSecrets(s), checkAccounts(s), checkAccess(cmd.Context(), cmd.Flags(), c, service), checkSameData(cmd, c, environ))
 	if err != nil {
 		return c.Explain(err)
 	}
@@ -71,7 +73,10 @@ func loadSettings(cmd *cobra.Command, c *config.Config, environ []string) error 
 	if c.Server.HeartbeatURL != "" {
 		c.Warnings = append(c.Warnings, "every user of this machine can see --heartbeat-url on the command line: use KEELSON_HEARTBEAT_URL")
 	}
-	return c.Load(cmd.Flags(), environ)
+	if err := c.Load(cmd.Flags(), environ); err != nil {
+		return err
+	}
+	return requireAddress(c)
 }
 
 // addServiceFlags sets the flags of the service's command line that the user has not overridden. As variables
@@ -152,6 +157,9 @@ func printConfig(cmd *cobra.Command, c *config.Config, environ []string) error {
 	}
 	inherited := generated.InheritedPath(c.ConfigFile, filepath.Join(c.Server.DataDir, layout.Inherited))
 	text, err := generated.Merge(c.ConfigFile, inherited)
+	if shows, _ := cmd.Flags().GetBool(secretsFlag); err == nil && !shows {
+		text, err = config.MaskFile(text)
+	}
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package root_test
 
 import (
 	"os"
+	"os/exec"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -82,6 +83,9 @@ func TestCheckConfigAsServiceUser(t *testing.T) {
 		}
 	}
 	data := "data-dir: " + dir + "/data\n"
+	check("", data, 2, "cannot create "+dir+"/data: run install -d -m 700 -o nobody "+dir+"/data")
+	testaid.Must(t, exec.Command("install", "-d", "-m", "700", "-o", "nobody", dir+"/data").Run())
+	check("", data+"restore-if-empty: true\ncontinuous-backup: "+dir+"/roots", 2, "cannot write to")
 	node := data + "listen-peer-urls: unixs://" + dir + "/peer\ntoken-file: " + secret
 	check("", node, 2, "cannot read "+secret)
 	check("", data+"datastore: postgres://k@127.0.0.1/k?password_file="+secret, 2, "cannot read "+secret)

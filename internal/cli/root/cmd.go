@@ -161,6 +161,7 @@ func newRoot(args, environ []string) *cobra.Command {
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	root.Flags().String(checkFlag, "", "check this `file` in place of the service's configuration file, and exit")
 	root.Flags().BoolVar(&showConfig, printFlag, false, "print the service's configuration file with its generated settings")
+	root.Flags().Bool(secretsFlag, false, "let --print-config show the database's password and the heartbeat URL")
 	root.Flags().BoolVar(&helpAll, "help-all", false, "list all server flags")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err, args) })
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {

@@ -40,8 +40,8 @@ const commonFlags = `
 Common server flags:
   --data-dir=DIRECTORY        where the data is (default ./default.keelson)
   --datastore=URL             use postgres://… or mysql://… instead of SQLite
-  --listen-client-urls=URLS   where clients connect (default
-                              http://127.0.0.1:2379 and <data-dir>/keelson.sock)
+  --listen-client-urls=URLS   where clients connect (default: only the socket
+                              <data-dir>/keelson.sock)
   --continuous-backup=TARGET  ship every change to a directory or s3://…
   --history-retention=TIME    keep old versions for log, undo and undelete
   --config-file=FILE          read settings from a YAML file
@@ -56,8 +56,8 @@ const examples = firstExample + `
 
   # Use it with etcdctl
   keelson
-  etcdctl --endpoints=http://127.0.0.1:2379 put greeting hello
-  etcdctl --endpoints=http://127.0.0.1:2379 get --prefix ''
+  etcdctl --endpoints=unix://default.keelson/keelson.sock put greeting hello
+  etcdctl --endpoints=unix://default.keelson/keelson.sock get --prefix ''
 
   # Serve other machines, with TLS and client certificates
   keelson --listen-client-urls=https://0.0.0.0:2379 \
@@ -97,6 +97,8 @@ Other:
         check this file in place of the service's configuration file, and exit
   --print-config
         print the service's configuration file with its generated settings
+  --show-secrets
+        let --print-config show the database's password and the heartbeat URL
   --version
         print the version
 

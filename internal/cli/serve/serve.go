@@ -39,11 +39,10 @@ func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, f
 
 // RunWith is Run with a function that sees the log before the server starts.
 func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry)) error {
-	urls := c.Server.ListenClientURLs
-	if len(urls) == 0 {
-		urls = []string{embed.DefaultClientURL}
+	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), c.Server.Host, clientURLs(&c.Server))
+	if len(c.Server.ListenClientURLs) == 0 {
+		note.Announce(c.Server.DefaultSocket())
 	}
-	ctx, note := startup.Begin(cmp.Or(ctx, context.Background()), c.Server.Host, urls)
 	err := run(ctx, c, prepare, note)
 	switch {
 	case errors.Is(err, eventlog.ErrRemoved):
@@ -55,6 +54,13 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 		note.End(err)
 	}
 	return err
+}
+
+func clientURLs(s *embed.Config) []string {
+	if len(s.ListenClientURLs) == 0 {
+		return []string{s.DefaultSocket()}
+	}
+	return s.ListenClientURLs
 }
 
 func run(ctx context.Context, c *config.Config, prepare func(*logrus.Entry), note *startup.Note) error {
@@ -208,7 +214,7 @@ func (w warnings) Write(line []byte) (int, error) {
 func logStart(log *logrus.Entry, s *embed.Config) {
 	fields := logrus.Fields{
 		"version": version.Version(), "commit": version.Commit(), "pid": s.Host.OS().PID(),
-		"listen": cmp.Or(strings.Join(s.ListenClientURLs, ","), embed.DefaultClientURL),
+		"listen": strings.Join(clientURLs(s), ","),
 	}
 	if dir, _, _ := s.Data(); dir != "" { // a database's URL may have a password; its driver names it
 		fields["data-dir"] = dir

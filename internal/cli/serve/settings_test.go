@@ -86,14 +86,14 @@ func (s *site) refusesEmpty(settings string) string {
 
 func TestSameWarningsEverywhere(t *testing.T) {
 	t.Parallel()
-	const settings = "unix-socket-mode: '0666'\ndatastore:\nmachine-name: <no value>\nhistory-events: yes"
+	const settings = "unix-socket-mode: '0666'\nlazy-sync:\ninitial-cluster-token: <no value>\nhistory-events: yes"
 	s := newSite(t)
 	var status, checked string
 	server := s.serve(settings, func() {
 		status = clitest.Prints(t, clitest.ExitOK, "status --endpoints="+s.endpoint)
 		_, _, checked = clitest.Exec(t, s.dir, "--check-config", s.file)
 	})
-	if !testaid.Shows(t, checked, "who reaches the socket", "line 2: datastore is empty", "line 3: machine-name has", "have no effect") {
+	if !testaid.Shows(t, checked, "who reaches the socket", "line 2: lazy-sync is empty", "line 3: initial-cluster-token has", "have no effect") {
 		t.Errorf("--check-config lacks a warning:\n%s", checked)
 	}
 	for line := range strings.Lines(checked) {
@@ -115,7 +115,9 @@ func TestServerKnowsItsDatastore(t *testing.T) {
 		if err != nil || strings.Contains(string(record), pgtest.Password) {
 			t.Errorf("the record is %q, %v", record, err)
 		}
-		if message := s.refuses("datastore:"); !testaid.Shows(t, message, "line 1: datastore is empty", "!the value comes from") {
+		s.configure("datastore:")
+		message := clitest.Prints(t, clitest.ExitUsage, "--config-file="+s.file)
+		if !testaid.Shows(t, message, "line 1: datastore is empty", "!the value comes from") {
 			t.Errorf("the refusal lacks its explanation: %s", message)
 		}
 		s.refuses("snapshot-schedule: '@daily'\nrestore-if-empty: true")

@@ -52,7 +52,7 @@ type Flags struct {
 	adoption   sync.Once
 }
 
-const defaultSource = "(default " + cli.DefaultServer + ", the installed service, or the datastore of this kubeadm, k3s or k0s node)"
+const defaultSource = "(default: the keelson on this machine, or the datastore of this kubeadm, k3s or k0s node)"
 
 // AddFlags adds the flags that select the sources.
 func AddFlags(cmd *cobra.Command, environ []string) *Flags {

@@ -30,7 +30,7 @@ func (o *Flags) localServer(ctx context.Context) (string, error) {
 		c.CACert, c.Cert, c.Key = plane.CA, plane.Cert, plane.Key
 	}
 	if plane.Endpoint == "" && err == nil || cli.ServiceRuns(c.Host) || servesPlainText(ctx, c) {
-		return cli.NearestServer(ctx, o.Access.Config, cli.DefaultServer, cli.PackagedServer(c.Host)), nil
+		return cli.NearestServer(ctx, o.Access.Config, cli.DefaultServer, cli.PackagedServer(c.Host))
 	}
 	if err != nil {
 		return "", fmt.Errorf("to read this machine's cluster, run the command with sudo, or name a source with --from: %w", err)

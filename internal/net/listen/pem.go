@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/keelson-io/keelson/internal/base/smallfile"
 )
 
 var (
@@ -26,12 +28,26 @@ func pemBlocks(text []byte) (all []*pem.Block) {
 	}
 }
 
-// checkPEM returns an error if a PEM block in text is malformed. Go would silently skip it.
+// checkPEM returns an error if a PEM block in text is malformed, or is a certificate that Go cannot use. Go would silently skip it.
 func checkPEM(path string, text []byte) error {
 	if begun, read := bytes.Count(text, pemBegin), len(pemBlocks(text)); read < begun {
 		return fmt.Errorf("%s: %d of the %d PEM blocks cannot be read: the file is cut off, or a line break between two blocks is missing", path, begun-read, begun)
 	}
+	for i, b := range pemBlocks(text) {
+		if b.Type == "TRUSTED CERTIFICATE" {
+			return fmt.Errorf("%s: PEM block %d is in OpenSSL's own format: convert that certificate with openssl x509", path, i+1)
+		}
+		if _, err := x509.ParseCertificate(b.Bytes); isCert(b) && err != nil {
+			return fmt.Errorf("%s: the certificate in PEM block %d cannot be used: %w: replace it, or remove it", path, i+1, err)
+		}
+	}
 	return nil
+}
+
+// CheckBundle returns an error if a program would skip a certificate in the file at path. Loading the file reports other errors.
+func CheckBundle(path string) error {
+	text, _ := smallfile.Read(path, smallfile.MaxPEM)
+	return checkPEM(path, bytes.TrimPrefix(text, utf8BOM))
 }
 
 func isKey(b *pem.Block) bool  { return strings.HasSuffix(b.Type, "PRIVATE KEY") }
