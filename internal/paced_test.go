@@ -13,6 +13,7 @@ var unpaced = map[string][]string{
 	"the file is small, or grows slowly": {
 		"internal/backup/continuous/seed.go Save",
 		"internal/base/startup/files.go open",
+		"internal/cli/migrate/machine.go timeSync",
 		"internal/cli/migrate/settings.go checkBucket",
 		"internal/cluster/memberfile/recovery.go NewRequest",
 		"internal/migrate/takeover/file.go acquire",

@@ -52,7 +52,6 @@ func TestStartEdge(t *testing.T) {
 	t.Parallel()
 	page, hosts := newGuide(t, "docs/start/edge.md", 2)
 	h, next := hosts[0], page.Steps(t, "Start keelson")
-	h.Do(next())
 	start := next()
 	h.Do(start)
 	h.Do(page.Steps(t, "Start Kubernetes")())
@@ -63,7 +62,7 @@ func TestStartEdge(t *testing.T) {
 	// k3s parses the endpoint with kine, which exits if it names an etcd.
 	h.Run("chmod +x kine; ./kine --endpoint=$(grep ^datastore-endpoint: /etc/rancher/k3s/config.yaml | cut -d' ' -f2)")
 	createNamespace(h, "default")
-	h.Run("test -e /var/lib/keelson/keelson.db-lazy")
+	h.Run("test ! -e /var/lib/keelson/keelson.db-lazy")
 	h.Await(page.Steps(t, "Check")())
 	h.Await(page.Steps(t, "Rehearse a restore")())
 	awaitHeartbeat(t, h)

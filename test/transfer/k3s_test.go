@@ -57,7 +57,7 @@ func TestK3s(t *testing.T) {
 			k.failStart = true
 			k.shell(migrate+" --yes", false, old, "runs on "+old+" again")
 			k.shell("echo y | "+migrate, true, "keelson", "runs on keelson after")
-			k.shell("keelson --print-config | grep ^lazy-sync:", old == "SQLite", "keelson", "")
+			k.shell("keelson --print-config | grep ^lazy-sync:", false, "keelson", "")
 			k.shell(migrate, true, "keelson", "already runs on keelson")
 			k.shell(status+" --timeout=1m --endpoints="+keelsonURL, true, "keelson", "No problem found")
 			k.shell("keelson snapshot status var/backups/log", true, "keelson", "imported data") // the first attempt began the backup

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -79,6 +80,7 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		CheckSettings: func(added [][2]string) error { return checkSettings(h, service, added) },
 		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
 		ConfigFile: flags.Config.ConfigFile, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
+		TimeSync:   func() time.Duration { return timeSync(dir) },
 		HasSetting: func(name string) bool { return isChosen(flags, name) },
 		IsDenied: func(ctx context.Context, path string) bool {
 			return errors.Is(service.CanRead(ctx, path), installed.ErrDenied)
@@ -112,6 +114,26 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 			return err
 		},
 	}, nil
+}
+
+// timeSync uses the nearest directory that exists, and leaves no file there.
+func timeSync(dir string) time.Duration {
+	file, err := os.CreateTemp(dir, ".keelson-sync-")
+	if errors.Is(err, os.ErrNotExist) && dir != filepath.Dir(dir) {
+		return timeSync(filepath.Dir(dir))
+	}
+	if err != nil {
+		return 0
+	}
+	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }()
+	if _, err := file.Write(make([]byte, 4096)); err != nil {
+		return 0
+	}
+	began := time.Now()
+	if err := file.Sync(); err != nil {
+		return 0
+	}
+	return time.Since(began)
 }
 
 func hasUser(name string) bool {

@@ -145,6 +145,7 @@ func (p *Plan) planCarry(ctx context.Context) (err error) {
 	if keepsTarget := !p.Kubeadm && c.metricsPort() != ""; p.Etcd && !keepsTarget {
 		p.Notes = append(p.Notes, prometheusNote(p.Kubeadm, c.metricsPort()))
 	}
+	p.Notes = append(p.Notes, p.diskNotes()...)
 	p.Notes = append(p.Notes, p.backupNote())
 	return p.checkCarried()
 }

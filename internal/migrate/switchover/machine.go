@@ -51,6 +51,8 @@ type Machine struct {
 	IsDenied func(ctx context.Context, path string) bool
 	// HasUser reports whether the machine has an account with this name.
 	HasUser func(name string) bool
+	// TimeSync returns how long one small synced write takes on the disk of DataDir, or 0 if it cannot be tried.
+	TimeSync func() time.Duration
 
 	// Exec runs systemctl, chown, install, crictl or a keelson command, and returns its output.
 	Exec func(ctx context.Context, args ...string) (string, error)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -97,6 +98,7 @@ func newMachine(t *testing.T, old string, snapshot []byte) *machine {
 	m.CheckSettings = m.checkSettings
 	m.CheckBucket = func(context.Context, [][2]string, string, string) error { return nil }
 	m.HasUser = func(string) bool { return true }
+	m.TimeSync = func() time.Duration { return 0 }
 	m.write(keelsonConfig, "data-dir: "+keelson+"\n")
 	m.IsBlank = func(context.Context) bool { return false }
 	m.CheckBackups = func(context.Context, string) error { return nil }

@@ -2,8 +2,10 @@ package switchover
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // backupNote says what happens to the backups that the operator may have set up.
@@ -18,6 +20,28 @@ func (p *Plan) backupNote() string {
 		return note + "keelson is set up to make no backups: see docs/backup.md."
 	}
 	return note + "keelson's backups go to " + strings.Join(locations, " and ") + "."
+}
+
+// slowSync is the time from which docs/requirements.md asks for lazy sync.
+const slowSync = 100 * time.Millisecond
+
+// diskNotes recommends lazy sync for a slow disk. It gives up durability, so only the operator turns it on.
+func (p *Plan) diskNotes() []string {
+	if p.Cluster != nil || p.HasSetting("lazy-sync") {
+		return nil
+	}
+	slow := 0
+	for range 10 {
+		took := p.TimeSync()
+		if took >= slowSync {
+			slow++
+		}
+		if slow == 2 { // any disk can stall once
+			return []string{fmt.Sprintf("This disk is slow: a sync took %d ms. Consider setting lazy-sync: 1m in keelson.yaml, "+
+				"with which a power cut can lose the last minute of Leases and Events: see docs/lazy-sync.md.", took.Milliseconds())}
+		}
+	}
+	return nil
 }
 
 // Growth says how to add a control plane node after the migration.

@@ -16,21 +16,13 @@ import (
 )
 
 // settingSteps returns the changes to keelson's settings without which the node would be worse off.
-func (p *Plan) settingSteps() (steps []Step) {
-	set := func(key, value, why string) {
-		if p.ConfigFile != "" && !p.HasSetting(key) {
-			text := "set " + key + ": " + value + " in " + generated.Path(p.ConfigFile) + ": " + why
-			steps = append(steps, Step{text, func(context.Context) error { return p.generate([][2]string{{key, value}}) }})
-		}
+func (p *Plan) settingSteps() []Step {
+	const key = "unix-socket-user"
+	if p.K0s == "" || !p.HasUser(k0sAPIUser) || p.ConfigFile == "" || p.HasSetting(key) { // without that user, k0s uses root
+		return nil
 	}
-	// On SQLite, k3s and k0s sync almost nothing and elect no leaders. With an external datastore they renew leases every 2 s.
-	if !p.Etcd {
-		set("lazy-sync", "1m", "as now, a power cut can lose lease renewals and Events")
-	}
-	if p.K0s != "" && p.HasUser(k0sAPIUser) { // otherwise k0s uses root
-		set("unix-socket-user", k0sAPIUser, "k0s runs the API as that user")
-	}
-	return steps
+	text := "set " + key + ": " + k0sAPIUser + " in " + generated.Path(p.ConfigFile) + ": k0s runs the API as that user"
+	return []Step{{text, func(context.Context) error { return p.generate([][2]string{{key, k0sAPIUser}}) }}}
 }
 
 // generate merges keys and values into the generated settings. They override the current configuration
