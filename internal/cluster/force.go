@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
@@ -136,7 +137,7 @@ func (n *Node) warnOfOldPeerURLs(members raftlog.Members) {
 		return
 	}
 	n.log.Warnf("the member list has the peer URLs %s for this node, but its settings have %s. If the node has moved, new nodes cannot reach it. Before you add one, run this with the URLs at which they reach it: etcdctl member update %[3]x --peer-urls=%[2]s",
-		strings.Join(m.PeerURLs, ","), strings.Join(n.self.PeerURLs, ","), m.ID)
+		strings.Join(m.PeerURLs, ","), shellquote.Word(strings.Join(n.self.PeerURLs, ",")), m.ID)
 }
 
 // objection decides whether node self, whose log in dir has the members own, may be forced. It returns

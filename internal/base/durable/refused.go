@@ -44,7 +44,7 @@ func contains(dir, path string) bool {
 }
 
 func whyRefused(path, dir string) string {
-	me, place := userName(os.Geteuid()), shellquote.Word(dir)
+	me, place := userName(os.Geteuid()), shellquote.Path(dir)
 	if os.Geteuid() == 0 {
 		return fmt.Sprintf("even root has no access, as with NFS (root_squash), SELinux, AppArmor, or a container without CAP_DAC_OVERRIDE: allow access there, or run keelson as the owner of %s", place)
 	}
@@ -52,15 +52,18 @@ func whyRefused(path, dir string) string {
 		return fmt.Sprintf("keelson runs as user %s, which has no access to %s: choose another directory", me, closed)
 	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Sprintf("keelson runs as user %s, which may not create the directory: create it as root: install -d -m 700 -o %s %s", me, me, place)
+		return fmt.Sprintf("keelson runs as user %s, which may not create the directory: create it as root: install -d -m 700 -o %s %s",
+			me, shellquote.Word(me), place)
 	}
 	if owner := ownerOf(dir); owner != "" && owner != me && owner != userName(0) { // chown would take the data from its server
 		return fmt.Sprintf("%[1]s belongs to user %[2]s, but keelson runs as %[3]s: run it as %[2]s, or with sudo. "+
-			"Only if the server itself now runs as %[3]s, change the owner as root: chown -R %[3]s: %[4]s", dir, owner, me, place)
+			"Only if the server itself now runs as %[3]s, change the owner as root: chown -R %[5]s: %[4]s",
+			dir, owner, me, place, shellquote.Word(me))
 	}
 	for _, at := range []string{path, filepath.Dir(path), dir} {
 		if owner := ownerOf(at); owner != "" && owner != me {
-			return fmt.Sprintf("%s belongs to user %s, but keelson runs as %s: change the owner as root: chown -R %s: %s", at, owner, me, me, place)
+			return fmt.Sprintf("%s belongs to user %s, but keelson runs as %s: change the owner as root: chown -R %s: %s",
+				at, owner, me, shellquote.Word(me), place)
 		}
 	}
 	return fmt.Sprintf("the file mode denies access to its owner, %s: chmod -R u+rwX %s", me, place)

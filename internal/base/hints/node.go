@@ -84,12 +84,12 @@ const EtcdWAL Hint = ": import that data with keelson import, or name another di
 
 // MoveWAL is for a log at from that the settings expect at to.
 func MoveWAL(from, to string) Hint {
-	return Hint(": remove the flag, or stop the node and move the log: mv " + shellquote.Word(from) + " " + shellquote.Word(filepath.Dir(to)+"/"))
+	return Hint(": remove the flag, or stop the node and move the log: mv " + shellquote.Path(from) + " " + shellquote.Path(filepath.Dir(to)+"/"))
 }
 
 // LinkedWAL is for a log of which only the link was moved.
 func LinkedWAL(link, target string) Hint {
-	return Hint(fmt.Sprintf(". To move the log, stop the node and run: rm %s && mv %s %[1]s", shellquote.Word(link), shellquote.Word(target)))
+	return Hint(fmt.Sprintf(". To move the log, stop the node and run: rm %s && mv %s %[1]s", shellquote.Path(link), shellquote.Path(target)))
 }
 
 // SharedWAL is for a copied data directory whose link leads to the original's log.

@@ -1,5 +1,5 @@
-// Package shellquote quotes the arguments of commands that keelson prints for copying. The
-// result means the same in POSIX shells, zsh and fish.
+// Package shellquote quotes the arguments of commands that keelson prints for copying, and the variables
+// that it writes to files. An argument means the same in POSIX shells, zsh and fish.
 package shellquote
 
 import (
@@ -47,6 +47,32 @@ func Word(text string) string {
 	}
 	write("", false)
 	return word.String()
+}
+
+// Words returns each text as a word after a space.
+func Words(texts ...string) (words string) {
+	for _, text := range texts {
+		words += " " + Word(text)
+	}
+	return words
+}
+
+// Path is Word for a path that stands alone, where a command would take a leading dash for a flag.
+func Path(path string) string {
+	if strings.HasPrefix(path, "-") {
+		path = "./" + path
+	}
+	return Word(path)
+}
+
+// Assignment returns a line that sets a variable for systemd's EnvironmentFile, a POSIX shell and s3config.ParseEnv.
+// Word does not serve here, because systemd stops reading quotes after a backslash, and runs no printf.
+func Assignment(name, value string) (string, error) {
+	if printable.Line(value) != value {
+		return "", fmt.Errorf("the value of %s has unprintable characters", name)
+	}
+	// The packaged unit takes a # after a space for the start of a comment, even within quotes.
+	return name + "='" + strings.NewReplacer(`'`, `'"'"'`, "#", "''#").Replace(value) + "'\n", nil
 }
 
 func octal(text string) (escapes string) {

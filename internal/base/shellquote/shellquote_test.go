@@ -51,3 +51,11 @@ func TestShellsReadTheText(t *testing.T) {
 		})
 	}
 }
+
+func TestPathIsNoFlag(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", "mkdir "+Path("-a b")+" && test -d './-a b'")
+	cmd.Dir = t.TempDir()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}

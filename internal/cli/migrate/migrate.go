@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
@@ -101,7 +102,8 @@ func run(cmd *cobra.Command, o options) error {
 	began := time.Now()
 	err = p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) })
 	if p.Kept != "" {
-		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.", p.Kept)
+		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.",
+			shellquote.Word(p.Kept))
 	}
 	if p.LogErr != nil {
 		cli.Warnf(cmd, "cannot check etcd's log (%v); a new member of etcd 3.5 would miss keelson's writes until the Raft index has passed %d",

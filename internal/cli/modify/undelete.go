@@ -13,6 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/config"
@@ -155,7 +156,7 @@ func planUndelete(ctx context.Context, cmd *cobra.Command, flags *source.Flags, 
 	}
 	for _, sync := range plan.Suspended {
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s %s; once the repository is fixed, resume it with:\n  kubectl%s",
-			sync.Title, sync.Text, escape(clusterFlags(cmd)+quoteAll(sync.Resume...))))
+			sync.Title, sync.Text, escape(clusterFlags(cmd)+shellquote.Words(sync.Resume...))))
 	}
 	if n := plan.Earlier(); n > 0 {
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("NOT RESTORED: %s deleted just before the namespace or definition. To restore everything, run:\n  %s",

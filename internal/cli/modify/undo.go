@@ -242,7 +242,7 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	if plan.Operation != nil && len(u.request.Targets) == 0 {
 		omitted, scope = append(omitted, "namespace", "all-namespaces"), " -A"
 		if namespace := plan.Operation.Namespace(); namespace != "" {
-			scope = quoteAll("-n", namespace)
+			scope = shellquote.Words("-n", namespace)
 		}
 	}
 	u.revert = fmt.Sprintf("%s%s --revision=%d", all.CommandWithout(omitted...), scope, plan.Newest)

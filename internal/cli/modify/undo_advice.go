@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -61,12 +60,12 @@ func (c undoCommands) script(all []decide.Advice) []string {
 func (c undoCommands) format(commands []decide.Command) (lines []string) {
 	for _, command := range commands {
 		if command.Kubectl != nil {
-			lines = append(lines, "kubectl"+c.cluster+quoteAll(command.Kubectl...))
+			lines = append(lines, "kubectl"+c.cluster+shellquote.Words(command.Kubectl...))
 			continue
 		}
-		line := "keelson undo" + quoteAll(command.Objects...)
+		line := "keelson undo" + shellquote.Words(command.Objects...)
 		if command.Namespace != "" {
-			line += quoteAll("-n", command.Namespace)
+			line += shellquote.Words("-n", command.Namespace)
 		}
 		if command.Include != "" {
 			line += " --include=" + string(command.Include)
@@ -92,13 +91,4 @@ func clusterFlags(cmd *cobra.Command) (flags string) {
 		}
 	}
 	return flags
-}
-
-// quoteAll returns each word after a space.
-func quoteAll(words ...string) string {
-	var b strings.Builder
-	for _, word := range words {
-		b.WriteString(" " + shellquote.Word(word))
-	}
-	return b.String()
 }

@@ -30,12 +30,7 @@ func (o *Reader) Scope() string {
 	return o.arguments() + namespace + o.formatFlags(func(name string) bool { return name == "selector" || name == "raw" })
 }
 
-func (o *Reader) arguments() (words string) {
-	for _, arg := range o.cmd.Flags().Args() {
-		words += " " + shellquote.Word(arg)
-	}
-	return words
-}
+func (o *Reader) arguments() string { return shellquote.Words(o.cmd.Flags().Args()...) }
 
 // Command returns the running command for a shell, without passwords, and with further sources.
 func (o *Reader) Command(more ...string) string { return o.command(more, nil) }
@@ -44,14 +39,16 @@ func (o *Reader) Command(more ...string) string { return o.command(more, nil) }
 func (o *Reader) CommandWithout(flags ...string) string { return o.command(nil, flags) }
 
 func (o *Reader) command(more, omitted []string) string {
-	line := o.cmd.CommandPath() + o.arguments()
-	line += o.formatFlags(func(name string) bool {
+	flags := o.formatFlags(func(name string) bool {
 		return !slices.Contains([]string{"from", "password", "to-user"}, name) && !slices.Contains(omitted, name)
 	})
 	if len(o.flags.From)+len(more) > 0 {
-		line += o.formatSources(slices.Concat(o.From, more))
+		flags += o.formatSources(slices.Concat(o.From, more))
 	}
-	return line
+	if slices.ContainsFunc(o.cmd.Flags().Args(), func(arg string) bool { return strings.HasPrefix(arg, "-") }) { // only a raw key can
+		return o.cmd.CommandPath() + flags + " --" + o.arguments()
+	}
+	return o.cmd.CommandPath() + o.arguments() + flags
 }
 
 func (o *Reader) formatFlags(wanted func(name string) bool) (flags string) {

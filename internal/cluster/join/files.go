@@ -94,7 +94,7 @@ func (p *Plan) errNoToken() error {
 		others = "\nThese files are missing too:" + others
 	}
 	return ErrNoToken.Errorf("%s is missing: copy it from a member, together with any s3.env and backup keys there. "+
-		"If there is no member, create it with: keelson token > %[1]s%s", p.tokenFile(), others)
+		"If there is no member, create it with: keelson token > %s%s", p.tokenFile(), shellquote.Word(p.tokenFile()), others)
 }
 
 // planAccess gives the service the private files that root has copied for it. Files outside keelson's directory may be another program's.
@@ -106,12 +106,12 @@ func (p *Plan) planAccess(ctx context.Context, changed [][2]string) error {
 		case strings.HasPrefix(f.path, filepath.Dir(p.ConfigFile)+"/"):
 			own = append(own, f.path)
 		default:
-			foreign = append(foreign, shellquote.Word(f.path))
+			foreign = append(foreign, shellquote.Path(f.path))
 		}
 	}
 	if len(foreign) > 0 {
 		return ErrNoFile.Errorf("the service's user cannot read all of its files: run chown %s %s, and check the directories above them",
-			p.User, strings.Join(foreign, " "))
+			shellquote.Word(p.User), strings.Join(foreign, " "))
 	}
 	if len(own) > 0 {
 		p.add("let the service read "+strings.Join(own, ", "), func(ctx context.Context) error {

@@ -27,6 +27,7 @@ import (
 // Object is an object to restore.
 type Object struct {
 	Title    string         // names it in reports
+	Args     string         // name it in a shell command
 	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
 	UID      string         // the one it had
 	Ties     cascade.Ties

@@ -35,7 +35,7 @@ func TestUncollectedDependent(t *testing.T) {
 		metadata := map[string]any{"uid": "u"}
 		fields := map[string]any{"apiVersion": "v1", "kind": kind, "metadata": metadata}
 		refusal := func() error {
-			return new(restorer).keep(t.Context(), &Object{Title: "x", UID: "u", Doomed: true, Manifest: fields, current: fields})
+			return new(restorer).keep(t.Context(), &Object{Title: "x", Args: "x", UID: "u", Doomed: true, Manifest: fields, current: fields})
 		}
 		if err := refusal(); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", kind, err, want)

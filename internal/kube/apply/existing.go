@@ -94,9 +94,9 @@ func (o *Object) leaving() error {
 		return nil
 	case len(model.Owners(o.current)) > 1: // another owner may keep it
 	case o.is("Secret"), o.is("ConfigMap"): // deleting other kinds may destroy data that is not in the store
-		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Title)
+		return fmt.Errorf("%s; to restore it with its owner, first run kubectl delete %s", cause, o.Args)
 	}
-	return fmt.Errorf("%s; to keep it, first remove that reference with kubectl edit %s", cause, o.Title)
+	return fmt.Errorf("%s; to keep it, first remove that reference with kubectl edit %s", cause, o.Args)
 }
 
 // lacks reports whether the existing object lacks or has changed an entry of a string map in the manifest.

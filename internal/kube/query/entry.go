@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/pack"
 	"github.com/keelson-io/keelson/internal/history/past"
@@ -111,12 +112,20 @@ func (e *Entry) Title() string {
 	return kind + "/" + e.Name
 }
 
-// FullTitle returns the name of an object with its namespace, as arguments for kubectl.
+// FullTitle returns the name of an object with its namespace, for a report. A command needs Arguments.
 func (e *Entry) FullTitle() string {
 	if e.Namespace == "" {
 		return escape(e.Title())
 	}
 	return escape(e.Title() + " -n " + e.Namespace)
+}
+
+// Arguments is FullTitle, quoted for a command of kubectl or keelson.
+func (e *Entry) Arguments() string {
+	if e.Namespace == "" {
+		return escape(shellquote.Word(e.Title()))
+	}
+	return escape(shellquote.Word(e.Title()) + " -n " + shellquote.Word(e.Namespace))
 }
 
 // ErrNoNamespace means that an object of a namespaced resource names no namespace.

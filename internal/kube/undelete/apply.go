@@ -30,7 +30,7 @@ func (p *planner) planApply(ctx context.Context) {
 		e, made := p.prepare(ctx, c)
 		p.noteLost(c, e, made)
 		o := &apply.Object{
-			Title: e.FullTitle(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
+			Title: e.FullTitle(), Args: e.Arguments(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
 			UID: c.uid, Ties: c.ties, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
 		}
 		for _, v := range p.successors(c) {
@@ -85,7 +85,7 @@ func (p *planner) noteLost(c *candidate, e *query.Entry, made object.Object) {
 }
 
 func undoCommand(c *candidate, e *query.Entry) string {
-	return fmt.Sprintf("keelson undo %s --revision=%d --include=controlled", e.FullTitle(), c.readableAt)
+	return fmt.Sprintf("keelson undo %s --revision=%d --include=controlled", e.Arguments(), c.readableAt)
 }
 
 // supplants reports whether the successor of a Secret or claim lacks its values or its volume.

@@ -239,7 +239,7 @@ func (p *planner) selectEarlier(t query.Target, within query.Targets, began dele
 		}
 		if c := p.byKey[key]; c != nil {
 			for _, original := range p.originals(c, began) {
-				c.replacement, originals = true, append(originals, fmt.Sprintf("%s --revision=%d", p.decode(c).FullTitle(), original))
+				c.replacement, originals = true, append(originals, fmt.Sprintf("%s --revision=%d", p.decode(c).Arguments(), original))
 			}
 		}
 	}

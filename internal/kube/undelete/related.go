@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/object"
@@ -199,8 +200,9 @@ func (p *planner) findDefinitions() {
 			continue
 		}
 		p.definitions[key] = p.lastWritten(key)
-		if name := escape(path.Base(key)); p.index[key].last().end != nil {
-			p.warnf("the definition %s was deleted as well; to restore it, run keelson undelete crd/%s on the same source", name, name)
+		if name := path.Base(key); p.index[key].last().end != nil {
+			p.warnf("the definition %s was deleted as well; to restore it, run keelson undelete %s on the same source",
+				escape(name), escape(shellquote.Word("crd/"+name)))
 		}
 	}
 }

@@ -186,7 +186,8 @@ func (p *planner) noteDeleted(ctx context.Context, types query.Targets) error {
 func (p *planner) noteNoContents(selected []*candidate) {
 	for _, c := range selected {
 		if hasContents(c.resource) && c.selected && !p.NoContents && !p.All {
-			p.warnf("namespaces and definitions come without their contents unless you name each, as in keelson undelete %s", p.decode(c).FullTitle())
+			p.warnf("namespaces and definitions come without their contents unless you name each, as in keelson undelete %s",
+				p.decode(c).Arguments())
 			return
 		}
 	}

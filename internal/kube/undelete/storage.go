@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/manifest"
@@ -113,7 +114,7 @@ func (p *planner) findMissingClaims(ctx context.Context) {
 	for _, key := range p.indexed(omitted) {
 		// A backup does not know of later deletions.
 		if c, claim := setOf(key), p.index[key].last(); !p.InUse || claim.end != nil || claim.final.deleting {
-			c.missingClaims = append(c.missingClaims, "pvc/"+path.Base(key))
+			c.missingClaims = append(c.missingClaims, shellquote.Word("pvc/"+path.Base(key)))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 )
 
@@ -127,9 +128,8 @@ func (k k3s) takeBucket(ctx context.Context, c *carrier, u unread, folder string
 		c.take("etcd-s3-endpoint-ca", "snapshot-s3-ca-file", s3CAFile)
 	}
 	if u["s3-access-key"] != "" && !exists(k.Root+S3EnvFile) {
-		c.Files[S3EnvFile] = "AWS_ACCESS_KEY_ID='" + u.use("s3-access-key") + "'\nAWS_SECRET_ACCESS_KEY='" + u.use("s3-secret-key") + "'\n"
-		if token := u.use("s3-session-token"); token != "" {
-			c.Files[S3EnvFile] += "AWS_SESSION_TOKEN='" + token + "'\n"
+		if c.Files[S3EnvFile], err = u.useCredentials(); err != nil {
+			return fmt.Errorf("cannot carry over k3s's S3 credentials: %w", err)
 		}
 	}
 	// An outage must not give this node another location than its peers.
@@ -137,6 +137,22 @@ func (k k3s) takeBucket(ctx context.Context, c *carrier, u unread, folder string
 		k.Notes = append(k.Notes, fmt.Sprintf("keelson will take NO snapshots until it can use k3s's bucket (see docs/s3.md): %v", err))
 	}
 	return nil
+}
+
+// useCredentials returns the text of S3EnvFile.
+func (u unread) useCredentials() (text string, _ error) {
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"} {
+		value := u.use(strings.TrimPrefix(k3sAliases[name], "etcd-"))
+		if value == "" {
+			continue
+		}
+		line, err := shellquote.Assignment(name, value)
+		if err != nil {
+			return "", err
+		}
+		text += line
+	}
+	return text, nil
 }
 
 // readBucket adds the settings from k3s's Secret to u, and returns the certificates of the server's CA.

@@ -8,7 +8,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/query"
@@ -121,10 +120,7 @@ func command(e *query.Entry, r *undelete.Request, sourceFlags string) string {
 	if r == nil {
 		return ""
 	}
-	line := "keelson undelete " + shellquote.Word(e.Title())
-	if e.Namespace != "" {
-		line += " -n " + shellquote.Word(e.Namespace)
-	}
+	line := "keelson undelete " + e.Arguments()
 	if r.Revision != 0 {
 		line += fmt.Sprintf(" --revision=%d", r.Revision)
 	}
