@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/cluster/join"
 	"github.com/keelson-io/keelson/internal/config"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
 )
 
 const joinHelp = `Join makes the keelson service on this machine a node of the cluster at these addresses, and
@@ -41,6 +42,7 @@ const joinExamples = `  # Add this machine, or replace the lost cp3 with it
 type joinOptions struct {
 	join.Request
 	from, identity, output string
+	check                  string
 	dryRun, yes            bool
 	timeout                time.Duration
 }
@@ -75,6 +77,8 @@ func JoinCommand() *cobra.Command {
 	f.BoolVar(&o.dryRun, "dry-run", false, "run the checks and print the plan, but change nothing")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	f.DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum `time` to wait for a component to stop or start")
+	f.StringVar(&o.check, "check", "", "only fail if this `service` is about to add a control plane node whose keelson is empty; "+
+		"the package runs this for kubelet, k3s and k0scontroller")
 	cli.AddOutput(cmd, &o.output)
 	return cmd
 }
@@ -120,6 +124,10 @@ func (o *joinOptions) run(cmd *cobra.Command, args []string) error {
 	h := cli.HostOf(cmd.Context())
 	if !h.OS().IsAdmin() {
 		return errors.New("join stops and starts services: run it as root")
+	}
+	if cmd.Flags().Changed("check") { // without the lock, since a migration starts these services
+		m := &switchover.Machine{Host: h, Root: h.Path(""), Exec: execute}
+		return m.CheckNewNode(cmd.Context(), o.check)
 	}
 	lock, err := lockMachine(h)
 	if err != nil {

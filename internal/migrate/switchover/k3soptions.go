@@ -23,7 +23,7 @@ const (
 
 // k3sAliases are the short flags, and the variables that are not named after their flags.
 var k3sAliases = map[string]string{
-	"c": "config", "d": "data-dir", "s": "server", "K3S_CONFIG_FILE": "config", "K3S_URL": "server",
+	"c": "config", "d": "data-dir", "s": "server", "t": "token", "K3S_CONFIG_FILE": "config", "K3S_URL": "server",
 	"AWS_ACCESS_KEY_ID": "etcd-s3-access-key", "AWS_SECRET_ACCESS_KEY": "etcd-s3-secret-key", "AWS_SESSION_TOKEN": "etcd-s3-session-token",
 }
 
