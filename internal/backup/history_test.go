@@ -93,7 +93,7 @@ func TestContinuousBackupTimelinesAreHistory(t *testing.T) {
 	s.Expect("undelete cm/b", clitest.ExitOK, "k: brief")
 	s.Expect("diff --revision=3 --to-at=2026-01-02T08:30:00Z --summary", 1, "configmap/b", "~configmap/a")
 	s.Expect("diff --revision=500", 2, "outside the restorable window")
-	s.Expect("diff --revision=500 --from="+s.Endpoint, 1, "warning", "outside the restorable window")
+	s.Expect("diff --revision=500 --from="+s.Endpoint, 2, "outside the restorable window", "name only that one")
 	s.Expect("diff --at=2026-01-01T20:00:00Z", 1, "between timelines 1 and 2", "+ k: two")
 	s.Expect("diff --at=2026-01-01T10:00:00Z", 1, "!between timelines", "+ k: two")
 

@@ -127,8 +127,8 @@ func beginsBy(t continuous.Timeline, m continuous.Moment) bool {
 }
 
 // checkBetweenTimelines asks the backup for a state that lies between two of its timelines. The
-// joined history would silently use a neighboring state. Other sources may have the right one, so
-// with those a gap is only a warning.
+// joined history would silently use a neighboring state. That also holds beside other sources,
+// which are not known to have the right one.
 func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []part, m continuous.Moment) error {
 	for i := 1; i < len(from); i++ {
 		later, earlier := from[i-1].timeline, from[i].timeline
@@ -149,8 +149,7 @@ func checkBetweenTimelines(ctx context.Context, cmd *cobra.Command, from []part,
 			}
 			return src.Close()
 		case slices.ContainsFunc(from, func(s part) bool { return s.timeline == nil || s.timeline.backup != earlier.backup }):
-			cli.Warnf(cmd, "the result is wrong unless another source has the earlier state: %s", escape(err.Error()))
-			return nil
+			return fmt.Errorf("%w; if another source has that state, name only that one with --from", err)
 		}
 		return err
 	}
