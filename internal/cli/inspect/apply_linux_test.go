@@ -27,7 +27,8 @@ func TestApplyChecksCluster(t *testing.T) {
 		writes                 bool
 	}{
 		{uid: "prod", says: "!warning", writes: true},
-		{uid: "test", says: "ANOTHER CLUSTER", writes: true},
+		{uid: "test", says: "add --yes"},
+		{uid: "test", flag: " --yes", says: "ANOTHER CLUSTER", writes: true},
 		{uid: "", says: "cannot check", writes: true},
 		{uid: "prod", typed: "n\n", writes: true},
 		{uid: "test", typed: "\n"},
@@ -48,7 +49,9 @@ func TestApplyChecksCluster(t *testing.T) {
 		}))
 		t.Cleanup(api.Close)
 		line := "undelete secret/key --apply --from=" + s.Endpoint + " --kubeconfig=" + kubeconfigFor(t, api) + tt.flag
-		if tt.typed == "" {
+		if tt.typed == "" && !tt.writes {
+			prints(t, clitest.ExitFailed, line, "ANOTHER CLUSTER", tt.says)
+		} else if tt.typed == "" {
 			prints(t, clitest.ExitOK, line, tt.says, "1 object: 1 created")
 		} else {
 			cmd, tty := clitest.Command(t.TempDir(), strings.Fields(line)...), terminalWith(t, tt.typed)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/source"
 	"github.com/keelson-io/keelson/internal/config"
@@ -80,11 +81,11 @@ func checkContextNamespace(cmd *cobra.Command, api *client.Client, namespaced bo
 	if api == nil || api.Namespace == "default" || !namespaced || cmd.Flags().Changed("namespace") {
 		return nil
 	}
-	return config.Usagef("the context %s sets the namespace %s, but keelson does not use that setting; add -n %[2]s or -n default",
-		api.Context, api.Namespace)
+	return config.Usagef("the context %s sets the namespace %s, but keelson does not use that setting; add -n %s or -n default",
+		api.Context, api.Namespace, shellquote.Word(api.Namespace))
 }
 
-// checkCluster warns if the objects come from another cluster, and asks if somebody can answer.
+// checkCluster requires consent if the objects come from another cluster.
 func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client.Client) error {
 	if origin == "" {
 		return nil
@@ -96,9 +97,13 @@ func (a *applyFlags) checkCluster(cmd *cobra.Command, origin string, api *client
 	case uid != origin:
 		cli.Warnf(cmd, "these objects come from ANOTHER CLUSTER: kube-system has the UID %s in the source, but %s at %s (context %s); "+
 			"--context or --kubeconfig selects the target", escape(origin), escape(uid), escape(api.Server), escape(api.Context))
-		if !a.yes && !a.dryRun && canAsk(cmd) {
-			return ask(cmd.Context(), cmd, "Create them there anyway?")
+		if a.yes || a.dryRun {
+			return nil
 		}
+		if !canAsk(cmd) {
+			return errors.New("nothing was changed: to create the objects in that other cluster, add --yes")
+		}
+		return ask(cmd.Context(), cmd, "Create them there anyway?")
 	}
 	return nil
 }

@@ -35,6 +35,7 @@ var leftHeadings = []struct {
 	{decide.Doubtful, "Left, because their writer may be a controller (--include=doubtful overrides this):"},
 	{decide.Encrypted, "Left, because keelson cannot decrypt them:"},
 	{decide.Outside, "Left, because they are outside the selection:"},
+	{decide.Revoked, "Left, because deleting a token revokes it (to bring one back, name it):"},
 	{decide.Secrets, "Left, because a Secret may be the only copy (--include=secrets overrides this):"},
 	{decide.Data, "Left to protect data (--include=data overrides this):"},
 	{decide.Refused, "Left, because the API server refuses the earlier values:"},

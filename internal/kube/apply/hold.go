@@ -2,6 +2,7 @@ package apply
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/manifest"
 	"github.com/keelson-io/keelson/internal/kube/model"
@@ -15,6 +16,9 @@ var workloads = []string{"Pod", "ReplicationController", "ReplicaSet", "Deployme
 // prerequisite is what other objects wait for: the data of a namespace or sync, the policies of a namespace, or the replicas of an old UID.
 type prerequisite struct{ what, of string }
 
+// isNetworkPolicy also knows the custom kinds of Cilium, Calico and others.
+func (o *Object) isNetworkPolicy() bool { return strings.HasSuffix(o.kind(), "NetworkPolicy") }
+
 // noteMissing records an object that could not be created, if others must wait for it.
 func (r *restorer) noteMissing(o *Object) {
 	switch {
@@ -22,7 +26,7 @@ func (r *restorer) noteMissing(o *Object) {
 		for _, of := range append([]string{o.namespace()}, o.Ties.Trackers...) {
 			r.missing[prerequisite{"data", of}] = o.Title
 		}
-	case o.is("NetworkPolicy"):
+	case o.isNetworkPolicy():
 		r.missing[prerequisite{"policies", o.namespace()}] = o.Title
 	case o.is("ReplicaSet"):
 		for _, owner := range model.Owners(o.Stored) {
@@ -39,6 +43,9 @@ func Endangers(missing string) error {
 // holdBack returns an error if o must wait for an object that could not be created.
 func (r *restorer) holdBack(o *Object) error {
 	const regardless = "to restore it regardless, omit --apply and pipe the output to kubectl create -f -"
+	if o.isNetworkPolicy() { // it creates nothing
+		return nil
+	}
 	for _, of := range append([]string{o.namespace()}, o.Ties.IDs...) {
 		if missing := r.missing[prerequisite{"data", of}]; missing != "" && (o.custom() || o.is("StatefulSet")) {
 			for _, tracker := range o.Ties.Trackers { // it would create this object

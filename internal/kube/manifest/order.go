@@ -3,6 +3,7 @@ package manifest
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
@@ -27,11 +28,15 @@ var applyOrder = []string{
 	"validatingwebhookconfigurations", "mutatingwebhookconfigurations", "apiservices",
 }
 
+// rank is even for the entries of applyOrder, so that there is room between them.
 func rank(r object.Resource) int {
 	if i := slices.Index(applyOrder, r.Name); i >= 0 && builtin(r.Group, func(known object.Resource) bool { return known.Name == r.Name }) {
-		return i
+		return 2 * i
 	}
-	return slices.Index(applyOrder, "")
+	if strings.HasSuffix(r.Name, "networkpolicies") { // those of Cilium, Calico and others must precede the pods as well
+		return 2*slices.Index(applyOrder, "customresourcedefinitions") + 1
+	}
+	return 2 * slices.Index(applyOrder, "")
 }
 
 // Compare orders resources so that objects can be applied one after the other.

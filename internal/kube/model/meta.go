@@ -31,6 +31,12 @@ func IsOwned(fields map[string]any) bool {
 	})
 }
 
+// IsToken reports whether a Secret is a credential for the API server, which is revoked by deleting it.
+func IsToken(secret map[string]any) bool {
+	kind := nested.String(secret, "type")
+	return secret["kind"] == "Secret" && (kind == "kubernetes.io/service-account-token" || kind == "bootstrap.kubernetes.io/token")
+}
+
 // AccountOf returns the UID of the ServiceAccount with which a controller deletes a token Secret, or "".
 func AccountOf(secret map[string]any) string {
 	if secret["type"] != "kubernetes.io/service-account-token" {

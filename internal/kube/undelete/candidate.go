@@ -26,6 +26,8 @@ type candidate struct {
 	doomed  bool // it still exists, but its owner was deleted
 	tooOld  bool // it was deleted before Request.Since
 
+	followed bool // it went with another candidate
+
 	// Its deletion, and the other objects with its key.
 	end         *version // its tombstone, if it was selected by that
 	gapAfter    int64    // it may have changed in a gap of the history after this revision

@@ -78,6 +78,9 @@ func (p *planner) nodeOf(c *candidate) *cascade.Node {
 	return n
 }
 
+// isDeleted is false for an object that a backup ends with.
+func isDeleted(n *cascade.Node) bool { return n.Began != math.MaxInt64 }
+
 // selectDependents adds and returns the objects that went with the candidates, or are about to. Controllers would replace them with
 // empty volumes, new passwords or another version, or not at all. A namespace already comes with what the objects in it own.
 func (p *planner) selectDependents(ctx context.Context) (found []*candidate, err error) {
@@ -111,6 +114,7 @@ func (p *planner) selectDependents(ctx context.Context) (found []*candidate, err
 	for _, root := range roots {
 		account.Walk(root.node, func(n, above *cascade.Node) bool {
 			c, parent := nodes[n], nodes[above]
+			c.followed = c.followed || isDeleted(root.node)
 			if selected := p.byKey[c.key]; selected != nil && (selected != c || !c.earlier) {
 				return selected == c
 			}

@@ -49,6 +49,7 @@ func (p *planner) prepare(ctx context.Context, c *candidate) (e *query.Entry, ma
 			return e, object.Object{}
 		}
 		p.suspend(ctx, c, e, made)
+		p.yieldDefault(ctx, c, e, made)
 		advisesOther := len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.again != 0 || rebound != nil
 		if advisesOther && !c.exists() && !hasContents(e.Resource) { // other contents can be restored into a container that exists
 			p.replaces = append(p.replaces, e.Resource)
@@ -66,6 +67,9 @@ func (p *planner) refuse(c *candidate, e *query.Entry) {
 
 // manifestOf returns the manifest of a readable object, or the reason that its content gives to leave it out.
 func (p *planner) manifestOf(c *candidate, e *query.Entry) (object.Object, Reason) {
+	if p.isRevoked(c, e) {
+		return object.Object{}, revoked
+	}
 	if unknown := e.Object.DropUnknown(); len(unknown) > 0 {
 		p.warnf("%s comes without fields that Kubernetes %s does not have: %s", escape(e.Title()), object.Kubernetes(), strings.Join(unknown, ", "))
 	}

@@ -55,7 +55,8 @@ type Request struct {
 	JSON       bool      // the manifests are JSON, not YAML
 	Hint       string    // ends the error if nothing is found
 
-	Chosen []*past.Version // with Revision and in place of Targets: exactly what to restore
+	Chosen   []*past.Version // with Revision and in place of Targets: exactly what to restore
+	Changing []string        // with Chosen, the keys of the existing objects that are taken back as well
 }
 
 func (r *Request) pastVersion() bool { return r.Revision != 0 }

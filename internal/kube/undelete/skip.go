@@ -25,6 +25,7 @@ const (
 	jobsOwnPods    = "would run in addition to the pods of their Job; to restore one, undelete it without the Job"
 	resemblesList  = "kubectl would take them for lists because of their field items, and create those items instead; use --apply"
 	reissued       = "their controller is issuing a new key"
+	revoked        = "tokens that may have been revoked; to restore one, name it"
 	existsAgain    = "exist again"
 	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"
 	stillDeleting  = "still being deleted with their owners; wait until they are gone, and run the command again"
@@ -79,6 +80,8 @@ func (p *planner) skip(reason Reason, e *query.Entry) {
 // that its content gives, if any.
 func (p *planner) leaveOut(c *candidate, e *query.Entry, left Reason, earlier bool) bool {
 	switch {
+	case left == revoked:
+		p.skip(left, e)
 	case left != "" && earlier && (c.owner != "" || left != manifest.Ended): // routine turnover, such as the pods of a rollout
 	case left != "" && earlier: // restoring it takes both reasons
 		p.skip(left, e)
@@ -109,6 +112,19 @@ func (p *planner) leaveOut(c *candidate, e *query.Entry, left Reason, earlier bo
 		return false
 	}
 	return true
+}
+
+// isRevoked reports whether c is a token that may have been deleted in order to revoke it. That holds unless it is known to have
+// gone with another object that returns.
+func (p *planner) isRevoked(c *candidate, e *query.Entry) bool {
+	if !model.IsToken(e.Object.Fields) || c.named || len(p.Chosen) > 0 || c.exists() { // undo has its own rule
+		return false
+	}
+	if p.pastVersion() || c.earlier {
+		return true
+	}
+	withNamespace := p.comesWithNamespace(c) && isDeleted(p.nodeOf(p.byKey[p.Prefix+"namespaces/"+c.namespace]))
+	return !c.followed && !withNamespace
 }
 
 // comesWithJob reports whether e is a pod of a Job among the candidates. A restored Job selects

@@ -131,7 +131,7 @@ func (p *Plan) planRecreation(ctx context.Context, store query.Store, r Request)
 	var steps []*decide.Step
 	for _, s := range p.Steps {
 		if s.Phase() != decide.Recreating {
-			steps = append(steps, s)
+			steps, request.Changing = append(steps, s), append(request.Changing, s.Key)
 			continue
 		}
 		version := *s.Then.Version

@@ -152,6 +152,7 @@ func (c *choice) follow(root *item) {
 		case !n.Outlived(root.node) && it.removedByController(), !c.lasts(parent, it):
 			return false
 		case it.irreplaceable():
+			it.followed = it.followed || n.Outlived(root.node)
 			c.rescue(it, root)
 		case c.isRoot[parent] && !c.orphaned(it):
 			c.choose(it)

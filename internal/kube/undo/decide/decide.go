@@ -33,6 +33,8 @@ func (d *decider) decide(it *item) {
 		d.decideUnknown(it)
 	case it.assumed && !it.Differs():
 		d.leave(Encrypted, it, Rewritten)
+	case it.Replaced() && it.isRevoked():
+		d.leaveRevoked(it)
 	case it.Replaced() && it.runsOnce() && !d.includes(Jobs): // such as a hook of Helm
 		d.leave(Jobs, it, "")
 	default:

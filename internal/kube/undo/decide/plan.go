@@ -61,6 +61,7 @@ const (
 	Outside      Reason = "outside" // of the selection
 	Later        Reason = "later"   // than Request.Until
 	Owners       Reason = "owners"
+	Revoked      Reason = "revoked"
 	Encrypted    Reason = "encrypted"
 	Refused      Reason = "refused" // by the API server
 	LostVolume   Reason = "lost volume"

@@ -13,6 +13,9 @@ func (d *decider) planRecreation() {
 	chosen := d.chooseDeleted()
 	for _, it := range d.items {
 		switch {
+		case chosen[it] && it.isRevoked():
+			d.leaveRevoked(it)
+			delete(chosen, it) // no step waits for it
 		case chosen[it]:
 			d.recreate(it)
 		case !it.Selected && len(it.remadeBy) > 0:

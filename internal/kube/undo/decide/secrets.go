@@ -94,6 +94,17 @@ func (d *decider) onlyCopy(it *item) string {
 	return ""
 }
 
+// isRevoked reports whether the earlier object is a token that may have been deleted in order to revoke it.
+func (it *item) isRevoked() bool {
+	stays := it.Now.exists() && !it.Replaced()
+	return model.IsToken(it.Then.Fields) && !it.Named && !it.followed && !stays
+}
+
+func (d *decider) leaveRevoked(it *item) {
+	d.leave(Revoked, it, "")
+	d.plan.Offer("Bring back a token. Whoever has it may get access again", it.undo(Controlled))
+}
+
 // offerSecrets adds a command for each Secret that stays because of its writers.
 func (d *decider) offerSecrets() {
 	offered := make(map[*Object]bool)

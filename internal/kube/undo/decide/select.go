@@ -39,6 +39,8 @@ type item struct {
 	node     *cascade.Node // nil if there was no earlier object
 	remadeBy []*item       // if it is irreplaceable: those whose steps would have a controller replace it
 
+	followed bool // its deletion was part of that of another object that returns
+
 	generators []string // see findGenerators
 	rescued    string   // the fields that keepRescue has added to Then
 
