@@ -35,6 +35,12 @@ contents:
   - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/cri-containerd-.scope.d/keelson.conf, packager: rpm}
   - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/crio-.scope.d/keelson.conf, packager: deb}
   - {src: systemd/containers.conf, dst: /usr/lib/systemd/system/crio-.scope.d/keelson.conf, packager: rpm}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/kubelet.service.d/keelson-join.conf, packager: deb}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/kubelet.service.d/keelson-join.conf, packager: rpm}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/k3s.service.d/keelson-join.conf, packager: deb}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/k3s.service.d/keelson-join.conf, packager: rpm}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/k0scontroller.service.d/keelson-join.conf, packager: deb}
+  - {src: systemd/control-plane.conf, dst: /usr/lib/systemd/system/k0scontroller.service.d/keelson-join.conf, packager: rpm}
   - {src: openrc/keelson, dst: /etc/init.d/keelson, packager: apk, file_info: {mode: 0755}}
 
 scripts:

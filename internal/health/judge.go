@@ -322,7 +322,7 @@ func (r *Report) judgeDown(n *Node) {
 	}
 	if r.Datastore == Cluster && r.Serving() { // a removal needs a majority
 		word := n.Name
-		if word == "" || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
+		if word == "" || word[0] == '-' || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
 			word = n.ID
 		}
 		if r.count(func(o *Node) bool { return len(o.TokenIDs) > 0 }) > 0 {

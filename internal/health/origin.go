@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -124,16 +123,16 @@ func (r *Report) judgeIdentity(n *Node) {
 	if old := n.Origin.Leftovers; len(old) > maxLeftovers && n.Backup != nil {
 		r.warn(CodeLeftoverSnapshots, n, fmt.Sprintf("%s has snapshots of %d earlier machines or stores, which never expire.", n.Backup.Location, len(old)),
 			"If the host name or the machine ID changes often, set --machine-name. To delete those snapshots, run: keelson snapshot retire "+
-				shellquote.Word(n.Backup.Location)+" "+strings.Join(old, " "))
+				shellquote.Path(n.Backup.Location)+shellquote.Words(old...))
 	}
 }
 
 // RestoreArguments selects the backup of a notice for keelson restore, quoted for a shell.
 func RestoreArguments(n notice.Notice) string {
 	if n.Timeline == 0 {
-		return shellquote.Word(n.Backup)
+		return shellquote.Path(n.Backup)
 	}
-	return fmt.Sprintf("%s --timeline=%d", shellquote.Word(n.Backup), n.Timeline)
+	return fmt.Sprintf("%s --timeline=%d", shellquote.Path(n.Backup), n.Timeline)
 }
 
 func howToRestore(n notice.Notice) string {

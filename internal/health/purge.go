@@ -51,11 +51,10 @@ func (r *Revived) String() string {
 }
 
 func (r *Revived) command() string {
-	words := []string{"keelson purge"}
-	for _, key := range r.Keys {
-		words = append(words, shellquote.Word(key))
+	if slices.ContainsFunc(r.Keys, func(key string) bool { return !strings.HasPrefix(key, "/") }) { // it would be read as a type or a flag
+		return "keelson purge --raw --" + shellquote.Words(r.Keys...)
 	}
-	return strings.Join(words, " ")
+	return "keelson purge" + shellquote.Words(r.Keys...)
 }
 
 // hide removes the paths and keys, for a tenant.

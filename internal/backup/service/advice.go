@@ -77,7 +77,7 @@ func (s *Service) restoreCommand(file string) string {
 			add(name, absolute(os.Getenv(name)))
 		}
 	}
-	words = append(words, "keelson snapshot restore", shellquote.Word(file))
+	words = append(words, "keelson snapshot restore", shellquote.Path(file))
 	add("--backup-identity-file", absolute(s.IdentityFile))
 	if s.IdentityFile == "" && (strings.HasSuffix(file, agekey.Suffix) || s.EncryptTo != "" && !strings.Contains(filepath.Base(file), ".db")) {
 		words = append(words, `--backup-identity-file="${KEY_FILE:?set it to the file with the private key of the backup}"`)
@@ -110,7 +110,7 @@ func (s *Service) restoreCommand(file string) string {
 	command := strings.Join(words, " ") + " --force --bump-revision=" + by + " --mark-compacted"
 	for _, path := range []string{dir, walDir} {
 		if path != "" && os.Getuid() > 0 { // root may run the command, after the directory was moved away
-			command += fmt.Sprintf(" && chown -R %d:%d %s", os.Getuid(), os.Getgid(), shellquote.Word(path+"/"))
+			command += fmt.Sprintf(" && chown -R %d:%d %s", os.Getuid(), os.Getgid(), shellquote.Path(path+"/"))
 		}
 	}
 	return command

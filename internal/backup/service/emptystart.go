@@ -102,7 +102,7 @@ func (s *Service) readLocations(ctx context.Context) (*found, error) {
 		s.Log.WithError(err).Warn("cannot check whether --snapshot-dir has a newer backup")
 	default:
 		return nil, advice.Hint(err, ". Its snapshots may be newer than the continuous backup. "+
-			"If they are gone for good, stop keelson and run keelson restore %s", shellquote.Word(f.LogAt))
+			"If they are gone for good, stop keelson and run keelson restore %s", shellquote.Path(f.LogAt))
 	}
 	var timelines []lineage.Timeline
 	if f.Log != nil {
@@ -159,7 +159,7 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 	switch outcome {
 	case lineage.RefuseUnmounted:
 		return ErrUnmounted.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s",
-			f.Own(s.writer).Writer.Mount, shellquote.Word(location), shellquote.Word(s.writer.Place))
+			f.Own(s.writer).Writer.Mount, shellquote.Path(location), shellquote.Word(s.writer.Place))
 	case lineage.RefuseElsewhere:
 		state := "is"
 		if f.start.Elsewhere == lineage.Unknown {
@@ -179,7 +179,7 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 	}
 	if len(f.Timelines) == 0 { // the snapshot may be much older than the backup on a missing volume
 		return ErrLogLacks.Errorf("%s has no continuous backup with data, although snapshots exist: mount its volume, or run keelson restore %s",
-			s.logStore, shellquote.Word(s.snapshotStore.String()))
+			s.logStore, shellquote.Path(s.snapshotStore.String()))
 	}
 	return ErrLogLacks.Errorf("%s ends with other data than this server had last. Its origin is %s. To restore this server's own backup, run keelson restore",
 		s.logStore, f.Of(f.Timelines[len(f.Timelines)-1].Series).Origin())
@@ -189,10 +189,10 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 // Unlike an import, a copy of the files keeps the history and a node's membership.
 func (s *Service) moveCommand(from lineage.Writer) string {
 	if from.IsDirectory() && s.writer.IsDirectory() {
-		return fmt.Sprintf("cp -a %s %s", shellquote.Word(from.Place+"/."), shellquote.Word(s.writer.Place+"/"))
+		return fmt.Sprintf("cp -a %s %s", shellquote.Path(from.Place+"/."), shellquote.Path(s.writer.Place+"/"))
 	}
 	if from.IsDirectory() {
-		return "keelson restore " + shellquote.Word(from.Place)
+		return "keelson restore " + shellquote.Path(from.Place)
 	}
 	return "keelson snapshot save moved.db --datastore=OLD-URL && keelson restore moved.db"
 }

@@ -162,7 +162,7 @@ func (r *recovery) printResult(b *chosen) {
 		return
 	}
 	if r.kept != "" && (r.old.Obstacle == "" || r.to.Directory() == "") {
-		say("To undo: keelson restore %s%s", shellquote.Word(r.kept), r.typed)
+		say("To undo: keelson restore %s%s", shellquote.Path(r.kept), r.typed)
 	} else if r.kept != "" {
 		say("To undo: stop keelson, and on each of its nodes move %s aside, and put the copy in it (here %s) in its place.", r.to, filepath.Base(r.kept))
 	}
@@ -173,7 +173,7 @@ func (r *recovery) printResult(b *chosen) {
 	if r.SeveralNodes() && r.reset {
 		others = fmt.Sprint("reset --new-revision=", revision)
 	} else if r.SeveralNodes() {
-		others = fmt.Sprintf("restore %s --new-revision=%d", shellquote.Word(b.Address), revision)
+		others = fmt.Sprintf("restore %s --new-revision=%d", shellquote.Path(b.Address), revision)
 		if state, isLog := b.Source.Source.(*continuous.Source); isLog && b.at.IsZero() {
 			others += fmt.Sprintf(" --timeline=%d --revision=%d", state.Timeline, state.State().Revision)
 		} else if isLog { // leases and users change between revisions

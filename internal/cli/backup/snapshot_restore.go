@@ -59,10 +59,10 @@ func newRestore(environ []string) *cobra.Command {
 			h := cli.HostOf(cmd.Context())
 			if !r.DryRun && r.data.ShadowedService(h) != nil {
 				return config.Usagef("to restore the installed service, run keelson restore %s. To restore elsewhere, add --data-dir",
-					shellquote.Word(args[0]))
+					shellquote.Path(args[0]))
 			}
 			if service, _ := installed.Find(h.Files(), ""); service != nil && !r.data.Changed() && !r.DryRun {
-				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Word(args[0]))
+				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Path(args[0]))
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()

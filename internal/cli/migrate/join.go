@@ -122,12 +122,12 @@ func (o *joinOptions) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	h := cli.HostOf(cmd.Context())
-	if !h.OS().IsAdmin() {
-		return errors.New("join stops and starts services: run it as root")
-	}
-	if cmd.Flags().Changed("check") { // without the lock, since a migration starts these services
+	if cmd.Flags().Changed("check") { // as any user, and without the lock, since a migration starts these services
 		m := &switchover.Machine{Host: h, Root: h.Path(""), Exec: execute}
 		return m.CheckNewNode(cmd.Context(), o.check)
+	}
+	if !h.OS().IsAdmin() {
+		return errors.New("join stops and starts services: run it as root")
 	}
 	lock, err := lockMachine(h)
 	if err != nil {

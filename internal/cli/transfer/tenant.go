@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/savefile"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
 	"github.com/keelson-io/keelson/internal/config"
@@ -184,7 +185,8 @@ func (c *tenantCommand) create(ctx context.Context) error {
 func (c *tenantCommand) warnIfDisabled(ctx context.Context, s tenant.Server) bool {
 	disabled := s.Disabled(ctx, c.args[0])
 	if disabled {
-		cli.Warnf(c.cmd, "tenant %[1]s stays disabled at %[2]s: to enable it, run keelson tenant resume %[1]s there", c.args[0], s)
+		cli.Warnf(c.cmd, "tenant %[1]s stays disabled at %[2]s: to enable it, run keelson tenant resume %[3]s there",
+			c.args[0], s, shellquote.Word(c.args[0]))
 	}
 	return disabled
 }
@@ -282,7 +284,8 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 		}
 		if len(withheld) > 0 {
 			cli.Warnf(c.cmd, "the restore does not give the role %[1]s to %[2]s, whose access may have been revoked since the backup: "+
-				"to give it, add the user if it is missing, and run etcdctl user grant-role USER %[1]s", c.args[0], printable.Lines(strings.Join(withheld, ", ")))
+				"to give it, add the user if it is missing, and run etcdctl user grant-role USER %[3]s",
+				c.args[0], printable.Lines(strings.Join(withheld, ", ")), shellquote.Word(c.args[0]))
 		}
 	}
 	opt.Relisting = func(seen int64) {
@@ -295,7 +298,8 @@ func (c *tenantCommand) restore(ctx context.Context) (err error) {
 	}
 	opt.OverQuota = func(used, quota int64) {
 		cli.Warnf(c.cmd, "tenant %[1]s uses at least %[2]s of its quota of %[3]s, so its writes may fail. Replaced keys count until the next compaction. "+
-			"To raise the quota, run keelson tenant create %[1]s --quota-bytes=SIZE", c.args[0], printable.Bytes(used), printable.Bytes(quota))
+			"To raise the quota, run keelson tenant create %[4]s --quota-bytes=SIZE",
+			c.args[0], printable.Bytes(used), printable.Bytes(quota), shellquote.Word(c.args[0]))
 	}
 	changes, err := c.server.Restore(ctx, c.args[0], src, opt)
 	if err == nil {

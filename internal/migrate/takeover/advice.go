@@ -37,7 +37,7 @@ func (f *file) refusal(s fileStatus) error {
 			return refusef(lost, f.dir())
 		}
 		return refusef(lost+". To use kine's stale data (kine itself needs an export afterwards) and lose all later writes, run mv %s %s",
-			f.dir(), shellquote.Word(f.path+keptSuffix), shellquote.Word(f.path))
+			f.dir(), shellquote.Path(f.path+keptSuffix), shellquote.Path(f.path))
 	default:
 		return nil
 	}

@@ -22,7 +22,7 @@ func (l *locked) receive(ctx context.Context, from *Tenant, users []string, forc
 	case errors.Is(err, ErrNotFound), errors.Is(err, ErrNoPrefix):
 		if t, err = l.claim(ctx, from.Name, from.Prefix, users, force); errors.Is(err, ErrHasKeys) {
 			err = advice.Hint(err, "; these keys belong to no tenant, so keelson tenant backup and delete work only after you give them to it "+
-				"with keelson tenant create %s --prefix=%s --force", from.Name, shellquote.Word(from.Prefix))
+				"with keelson tenant create %s --prefix=%s --force", shellquote.Word(from.Name), shellquote.Word(from.Prefix))
 		}
 		return t, err
 	case err != nil:
