@@ -43,6 +43,9 @@ func checkSettings(h system.Host, service *installed.Service, added [][2]string)
 	if server := flags.Config.Server; err == nil {
 		err = cli.CheckAddresses(h, slices.Concat(server.ListenClientURLs, server.ListenClientHTTPURLs, server.ListenMetricsURLs))
 	}
+	if err == nil {
+		_, err = flags.Config.Server.Directories()
+	}
 	if err != nil {
 		return fmt.Errorf("keelson could not start with its new settings: %s", err.Error())
 	}

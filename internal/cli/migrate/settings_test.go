@@ -2,8 +2,11 @@ package migrate
 
 import (
 	"encoding/pem"
+	"os"
+	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli/installed"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/s3test"
@@ -31,4 +34,17 @@ func TestPackagedValuesAreNotChosen(t *testing.T) {
 			t.Errorf("%s: want %t", name, want)
 		}
 	}
+}
+
+// TestMissingBackupDirectory: the nodes of a new cluster would wait for it, after the command has succeeded.
+func TestMissingBackupDirectory(t *testing.T) {
+	t.Parallel()
+	dir := testaid.ShortDir(t)
+	service := &installed.Service{Args: []string{"--data-dir=" + dir + "/data", "--restore-if-empty", "--continuous-backup=" + dir + "/backup"}}
+	unset := [][2]string{{"witness", ""}}
+	if err := checkSettings(system.Host{}, service, unset); err == nil || !strings.Contains(err.Error(), "create the directory") {
+		t.Errorf("without the directory: %v", err)
+	}
+	testaid.Must(t, os.Mkdir(dir+"/backup", 0o700))
+	testaid.Must(t, checkSettings(system.Host{}, service, unset))
 }
