@@ -193,6 +193,17 @@ func (c Catalog) Resolve(series string) (_ Record, reset bool) {
 	return Record{}, reset
 }
 
+// Continuations returns a series, and those of its restored or moved data that have no backups yet.
+func (c Catalog) Continuations(series string) []string {
+	all := []string{series}
+	for _, store := range c.Stores() {
+		if source, _ := c.Resolve(store.Series); source.Series == series && store.Series != series {
+			all = append(all, store.Series)
+		}
+	}
+	return all
+}
+
 // Neighbors returns a notice for each other store that has snapshots beside those of a series.
 func (c Catalog) Neighbors(series string) (all []notice.Notice) {
 	known := c.acknowledged(series)

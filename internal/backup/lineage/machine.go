@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io/fs"
 	"path"
+	"regexp"
 	"strings"
 )
 
@@ -13,7 +14,11 @@ type Machine struct {
 	ID         string   // see machine-id(5); empty if there is none
 	FileSystem string   // the type of the one that holds the ID
 	Addresses  []string // the permanent MAC addresses
+	Namespace  string   // of a Kubernetes pod
 }
+
+// podDomain finds the namespace in the first search domain that the kubelet gives to a pod.
+var podDomain = regexp.MustCompile(`(?m)^search[ \t]+([a-z0-9-]+)\.svc\.`)
 
 func readMachine(name string, root fs.FS) Machine {
 	m := Machine{Host: name}
@@ -35,6 +40,9 @@ func readMachine(name string, root fs.FS) Machine {
 		if address := read(adapter + "/address"); strings.Trim(address, "0:") != "" && read(adapter+"/addr_assign_type") == permanent {
 			m.Addresses = append(m.Addresses, address)
 		}
+	}
+	if found := podDomain.FindStringSubmatch(read("etc/resolv.conf")); found != nil {
+		m.Namespace = found[1]
 	}
 	return m
 }
@@ -58,7 +66,7 @@ const (
 )
 
 func (m Machine) writer() Writer {
-	w, id := Writer{Host: m.Host}, m.ID
+	w, id := Writer{Host: m.Host, Namespace: m.Namespace}, m.ID
 	switch m.FileSystem {
 	case "tmpfs", "ramfs", "rootfs":
 		id = idOfBoot

@@ -54,7 +54,7 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 		}
 		away := notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since, Base: s.Revision}
 		r.Notices = append(c.Notices(r.Series), away)
-	case r.Every == s.Every && r.Writer.Is(s.Writer) && r.Writer.Mount == s.Writer.Mount && !overtaken:
+	case r.Every == s.Every && r.Writer.describes(s.Writer) && !overtaken:
 		return r
 	}
 	if ended := c.Newest(cmp.Or(r.Replaces, r.Parent)); now.Before(ended) { // the clock is not set yet

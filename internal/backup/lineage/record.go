@@ -76,7 +76,11 @@ func (r Record) Origin() string {
 	if r.Writer.Place == "" {
 		return "not recorded"
 	}
-	return fmt.Sprintf("%s (%s, lineage %s)", r.Writer, r.Writer.identity(), printable.Line(r.Lineage))
+	identity := r.Writer.identity()
+	if r.Writer.Namespace != "" {
+		identity = "namespace " + printable.Line(r.Writer.Namespace)
+	}
+	return fmt.Sprintf("%s (%s, lineage %s)", r.Writer, identity, printable.Line(r.Lineage))
 }
 
 // Records are sorted by Seq.

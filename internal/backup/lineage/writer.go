@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/keelson-io/keelson/internal/base/printable"
@@ -20,14 +21,15 @@ import (
 //
 // No single fact identifies a machine: clones of an image can share the host name and the machine ID,
 // and containers have no network adapter. So all facts that are known must match. A pod has only a host
-// name, which changes, so it is identified by the name of its server.
+// name, which changes, so it is identified by the name of its server and its namespace.
 type Writer struct {
-	Host     string   `json:"host"`
-	Machine  string   `json:"machine,omitempty"`  // a keyed hash of the machine ID
-	Adapters []string `json:"adapters,omitempty"` // the same for the permanent MAC addresses
-	Server   string   `json:"server,omitempty"`   // its name; empty on a database, whose instances come and go
-	Place    string   `json:"place"`              // a directory, or a database's URL without secrets
-	Mount    string   `json:"mount,omitempty"`    // the mount point of a directory, unless that is the root
+	Host      string   `json:"host"`
+	Machine   string   `json:"machine,omitempty"`   // a keyed hash of the machine ID
+	Adapters  []string `json:"adapters,omitempty"`  // the same for the permanent MAC addresses
+	Server    string   `json:"server,omitempty"`    // its name; empty on a database, whose instances come and go
+	Namespace string   `json:"namespace,omitempty"` // of a Kubernetes pod
+	Place     string   `json:"place"`               // a directory, or a database's URL without secrets
+	Mount     string   `json:"mount,omitempty"`     // the mount point of a directory, unless that is the root
 }
 
 // Here returns the writer for a place on the machine h. A machineName replaces all facts about the machine.
@@ -79,14 +81,27 @@ func (w Writer) SameMachine(o Writer) bool {
 	switch {
 	case w.Place == "" || o.Place == "" || w.IsPod() != o.IsPod():
 		return false
+	case w.Namespace != "" && o.Namespace != "" && w.Namespace != o.Namespace:
+		return false
 	case w.IsPod():
-		return w.Server == o.Server || w.IsDirectory() != o.IsDirectory()
+		return w.sameServer(o)
 	case w.Host != o.Host || w.Machine != o.Machine:
 		return false
+	case w.hasOnlyImageID() && o.hasOnlyImageID():
+		return w.sameServer(o)
 	}
 	shared := func(adapter string) bool { return slices.Contains(o.Adapters, adapter) }
 	return len(w.Adapters) == 0 || len(o.Adapters) == 0 || slices.ContainsFunc(w.Adapters, shared)
 }
+
+func (w Writer) sameServer(o Writer) bool {
+	return w.Server == o.Server || w.IsDirectory() != o.IsDirectory()
+}
+
+// hasOnlyImageID reports whether w is a container whose image has a machine ID.
+func (w Writer) hasOnlyImageID() bool { return len(w.Adapters) == 0 && w.Machine == imageID() }
+
+var imageID = sync.OnceValue(func() string { return keyedHash(idOfImage, "machine") })
 
 // sameHardware is SameMachine for a host that may have been renamed. It never decides what is restored or deleted.
 func (w Writer) sameHardware(o Writer) bool {
@@ -98,12 +113,17 @@ func (w Writer) sameHardware(o Writer) bool {
 
 // IsAnonymous reports whether another site's container with default settings would be the same writer.
 func (w Writer) IsAnonymous() bool {
-	unnamedPod := w.IsPod() && w.Server == "default"
-	return unnamedPod || w.Machine == keyedHash(idOfImage, "machine") && len(w.Adapters) == 0
+	isContainer := w.IsPod() || w.hasOnlyImageID()
+	return isContainer && w.Server == "default"
 }
 
 // Is reports whether both writers have the same machine and location.
 func (w Writer) Is(o Writer) bool { return w.Place == o.Place && w.SameMachine(o) }
+
+// describes reports whether a record of w needs no update for o.
+func (w Writer) describes(o Writer) bool {
+	return w.Is(o) && w.Mount == o.Mount && w.Namespace == o.Namespace
+}
 
 func (w Writer) String() string { return printable.Line(w.Place + " on " + w.Host) }
 
