@@ -92,7 +92,7 @@ var actions = []Row{{
 var noticeable = []Row{{
 	Job: jobs.StartupRestore, Switch: "`--restore-if-empty`", Page: "restore-at-startup.md",
 	Trigger: "The server starts without data.",
-	Changes: "It restores the newest intact backup, and waits while a newer one may exist.",
+	Changes: "It restores its newest intact backup, unless that backup's server still runs, and waits while a newer one may exist.",
 }, {
 	Job: jobs.Lineage, Page: "backup.md",
 	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine.",
@@ -104,7 +104,8 @@ var noticeable = []Row{{
 }, {
 	Job: jobs.ContinuousBackup, Switch: "`--continuous-backup`", Page: "continuous-backup.md",
 	Trigger: "There are new writes.",
-	Changes: "They are uploaded. A server that continues the same data takes the backup over.",
+	Changes: "They are uploaded. A server that continues the same data takes the backup over. " +
+		"A server without a volume refuses writes while the upload is overdue.",
 }, {
 	Job: jobs.BackupKeeper, Switch: "`--continuous-backup`", Page: "continuous-backup.md",
 	Trigger: "Every 15 minutes.",
@@ -218,7 +219,7 @@ var unnoticed = []Row{
 	{Job: jobs.Size, Trigger: "a stale size"},
 	{Job: jobs.Connections, Trigger: "1 s", Changes: "connections to the database"},
 	{Job: jobs.SharedFacts, Trigger: "2 s to 5 min", Changes: "the status table; the record of backup and history settings"},
-	{Job: jobs.BackupWatch, Trigger: "1 s to 15 min"},
+	{Job: jobs.BackupWatch, Trigger: "1 s to 15 min", Changes: "the file beside the snapshots that shows that their server runs"},
 	{Job: jobs.SelfCheck, Trigger: "30 s"},
 	{Job: jobs.CrashCount, Trigger: "1, 2, 4 and 10 min after the start", Changes: "the record of short runs"},
 	{Job: jobs.Memory, Trigger: "1 s", Changes: "the garbage collector's target", Switch: "`GOGC`"},

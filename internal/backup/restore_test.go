@@ -42,7 +42,8 @@ func TestNewerSnapshotIsMentioned(t *testing.T) {
 			t.Errorf("with %s: exit code %d, %s", name, code, errs)
 		}
 	}
-	server := clitest.StartProcess(t, p.dir, p.env, "--data-dir=new", "--machine-name=new", "--continuous-backup="+location, "--restore-if-empty", "--listen-client-urls=unix://"+p.dir+"/k.sock")
+	server := clitest.StartProcess(t, p.dir, p.env, "--data-dir=new", "--machine-name=new", "--continuous-backup="+location,
+		"--restore-if-empty", "--restore-origin=any", "--listen-client-urls=unix://"+p.dir+"/k.sock")
 	server.Says("is newer than the restored state")
 }
 
@@ -206,6 +207,7 @@ func TestRestoreIfEmptyInKineMode(t *testing.T) {
 	t.Parallel()
 	p, location := stoppedBackup(t)
 	env, socket := []string{"KEELSON_CONTINUOUS_BACKUP=" + location, "KEELSON_RESTORE_IF_EMPTY=true", "KEELSON_MACHINE_NAME=new"}, "unix://"+p.dir+"/kine.sock"
+	env = append(env, "KEELSON_RESTORE_ORIGIN=any")
 	server := clitest.StartProcess(t, p.dir, env, "kine", "--endpoint=sqlite://"+p.dir+"/state.db", "--listen-address="+socket, "--metrics-bind-address=0")
 	server.Says("begins a new timeline")
 	p.expect(clitest.Connect(t, socket), "a")

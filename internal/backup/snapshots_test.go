@@ -85,7 +85,8 @@ func whole(t *testing.T, place string) int {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if e.Type().IsRegular() && !strings.HasSuffix(e.Name(), ".db") && !lineage.IsRecord(e.Name()) {
+		isBeacon := strings.HasSuffix(e.Name(), ".running")
+		if e.Type().IsRegular() && !strings.HasSuffix(e.Name(), ".db") && !isBeacon && !lineage.IsRecord(e.Name()) {
 			t.Errorf("%s is there", e.Name())
 		}
 	}

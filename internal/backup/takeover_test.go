@@ -120,7 +120,8 @@ func TestRestoredDataIsProtectedBeforeFullCopy(t *testing.T) {
 	}
 	testaid.Must(t, errors.Join(err, os.WriteFile(location+"/pending-00000002", nil, 0o600)))
 	clitest.MustRun(t, "snapshot", "status", location)
-	_, c = p.serve("--data-dir="+p.dir+"/third", "--machine-name=third", "--continuous-backup="+location, "--restore-if-empty")
+	_, c = p.serve("--data-dir="+p.dir+"/third", "--machine-name=third", "--continuous-backup="+location,
+		"--restore-if-empty", "--restore-origin=any")
 	p.expect(c, "ab")
 }
 

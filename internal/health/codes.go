@@ -130,6 +130,7 @@ const (
 	CodeProtection        Code = "protection"
 	CodeBackup            Code = "backup"
 	CodeContinuousBackup  Code = "continuous-backup"
+	CodeBackupOverdue     Code = "backup-overdue"
 	CodeBackupLocations   Code = "backup-locations"
 	CodeBackupShort       Code = "backup-short"
 	CodeBackupUndeletable Code = "backup-undeletable"
@@ -485,6 +486,10 @@ var codeTable = []struct {
 		{
 			CodeContinuousBackup, problem, "The continuous backup has stopped, is behind, or cannot be restored.",
 			"Follow the step in the message, and do not delete the backup.", "continuous-backup.md#check-it",
+		},
+		{
+			CodeBackupOverdue, problem, "A server without a volume refuses writes, because its continuous backup is overdue.",
+			"Fix the uploads, and do not replace the server before that.", "continuous-backup.md#without-a-volume",
 		},
 		{
 			CodeBackupLocations, problem, "The servers have different backup locations.",

@@ -120,7 +120,7 @@ func (n *Node) ReadMetrics(m Metrics) {
 			Storage: Storage{Oldest: unixTime(m.value(continuous + "oldest_timestamp_seconds")), Undeletable: m.value(continuous+"undeletable") > 0},
 			Active:  active > 0, Conflict: m.value(continuous+"conflict") > 0, Restorable: m.value(continuous+"restorable") > 0,
 			LagSeconds: m.value(continuous + "lag_seconds"), Checked: unixTime(m.value(continuous + "last_check_timestamp_seconds")),
-			DataLost: m.value(continuous+"data_lost") > 0,
+			DataLost: m.value(continuous+"data_lost") > 0, Overdue: m.value(continuous+"overdue") > 0,
 			Vanished: m.value(continuous+"vanished") > 0, Unopened: active > 0 && m.value(continuous+"timeline") == 0,
 		}
 	})

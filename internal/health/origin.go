@@ -28,6 +28,17 @@ type Origin struct {
 	Unread       bool            `json:"unread,omitempty"`            // no backup location has answered yet
 	Anonymous    bool            `json:"anonymous,omitempty"`         // it may restore only its own backups, and cannot recognize them
 	Leftovers    []string        `json:"leftovers,omitempty"`         // earlier IDs whose snapshots never expire, the oldest first
+	Earlier      []string        `json:"earlier,omitempty"`           // the IDs that the data has had before; only for AskEarlier
+}
+
+// AskEarlier returns the IDs that the data with this ID has had before, according to the other nodes.
+func (p *Reporter) AskEarlier(ctx context.Context, series string) (all []string) {
+	for _, peer := range p.askSettings(ctx) {
+		if peer.Origin != nil && peer.Origin.Series == series {
+			all = append(all, peer.Origin.Earlier...)
+		}
+	}
+	return all
 }
 
 const acknowledgeKey = "keelson-acknowledge"

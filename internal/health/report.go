@@ -199,6 +199,7 @@ type Continuous struct {
 	DataLost   bool      `json:"data_lost,omitempty"` // the Conflict is that the server started empty
 	Vanished   bool      `json:"vanished,omitempty"`
 	Unopened   bool      `json:"unopened,omitempty"` // so the server cannot tell whether it is restorable
+	Overdue    bool      `json:"overdue,omitempty"`  // so the server refuses writes
 	Restorable bool      `json:"restorable"`
 	LagSeconds float64   `json:"lag_seconds"`
 	Checked    time.Time `json:"checked,omitzero"`

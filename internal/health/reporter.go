@@ -107,6 +107,7 @@ type Reporter struct {
 	Newest      func() []uint64
 	Claims      func(context.Context) ([]uint64, error)
 	MovedTo     func() []string
+	Earlier     func() *Origin                       // for the other nodes' AskEarlier
 	witnessed   atomic.Pointer[witnessTest]          // the latest
 	peersHad    atomic.Pointer[[]protection.Setting] // in the last report, for PeerProtection
 
@@ -160,6 +161,9 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 		p.addAPIServers(&self)
 		if p.Protection != nil {
 			self.Protection = p.Protection()
+		}
+		if p.Earlier != nil && user == "" {
+			self.Origin = p.Earlier()
 		}
 		r.Nodes = []Node{self}
 		return &r, nil

@@ -33,7 +33,9 @@ func expectKeys(t *testing.T, c *clientv3.Client, above int64, want ...string) {
 func TestRestoreIfEmpty(t *testing.T) {
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
-		settings := BackupConfig{Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond, RestoreIfEmpty: true}
+		settings := BackupConfig{
+			Continuous: t.TempDir(), ContinuousInterval: 20 * time.Millisecond, RestoreIfEmpty: true, RestoreOrigin: "any",
+		}
 		first, _ := start(t, onMachine("first", settings))
 		c := clientOf(t, first)
 		lease, err := c.Grant(testaid.Context(t), 3600)
@@ -98,7 +100,7 @@ func TestContinuousBackupOfCluster(t *testing.T) {
 	for _, node := range nodes { // after a takeover, the last one would wait for a majority to ship its rest
 		testaid.Must(t, node.Close())
 	}
-	restored, _ := start(t, Config{Backup: BackupConfig{Continuous: place, RestoreIfEmpty: true, MachineName: "replacement"}})
+	restored, _ := start(t, onMachine("replacement", BackupConfig{Continuous: place, RestoreIfEmpty: true, RestoreOrigin: "any"}))
 	expectKeys(t, clientOf(t, restored), revision, "/registry/leases/a", "a", "b")
 }
 
@@ -112,7 +114,7 @@ func TestRestoredClusterTakesOverItsBackup(t *testing.T) {
 
 	cfg := nodeConfig(dir, 0, ClusterStateNew, 0)
 	cfg.Backup = settings
-	cfg.Backup.RestoreIfEmpty = true
+	cfg.Backup.RestoreIfEmpty, cfg.Backup.RestoreOrigin = true, "any"
 	node := startNode(t, cfg)
 	var revision int64
 	testaid.Eventually(t, "a put succeeds", func() bool {
@@ -132,7 +134,7 @@ func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
 		dir := t.TempDir()
-		db.cfg.Backup = BackupConfig{Continuous: dir, RestoreIfEmpty: true}
+		db.cfg.Backup = BackupConfig{Continuous: dir, RestoreIfEmpty: true, RestoreOrigin: "any"}
 		first, _ := start(t, onMachine("first", db.cfg.Backup))
 		nodetest.AwaitShipped(t, dir, 1)
 		etcdtest.PutSome(t, clientOf(t, first), "a")
@@ -157,7 +159,7 @@ func TestRestoreIfEmptyBeforeFullCopy(t *testing.T) {
 func TestInstancesRestoreAtOnce(t *testing.T) {
 	t.Parallel()
 	onEachSQLStore(t, func(t *testing.T, db *sqlStore) {
-		db.cfg.Backup = BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+		db.cfg.Backup = BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true, RestoreOrigin: "any"}
 		first, _ := start(t, onMachine("first", db.cfg.Backup))
 		nodetest.AwaitShipped(t, db.cfg.Backup.Continuous, etcdtest.PutSome(t, clientOf(t, first), "a"))
 		testaid.Must(t, first.Close())

@@ -65,7 +65,7 @@ func TestLazySyncPowerCut(t *testing.T) {
 	revision := etcdtest.PutSome(t, c, "b")
 	nodetest.AwaitShipped(t, cfg.Backup.Continuous, revision)
 	testaid.Must(t, s.Close())
-	s, _ = start(t, Config{Backup: BackupConfig{Continuous: cfg.Backup.Continuous, RestoreIfEmpty: true, MachineName: "replacement"}})
+	s, _ = start(t, onMachine("replacement", BackupConfig{Continuous: cfg.Backup.Continuous, RestoreIfEmpty: true, RestoreOrigin: "any"}))
 	expectKeys(t, clientOf(t, s), revision, "/registry/events/shipped", "a", "b")
 }
 

@@ -50,7 +50,7 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		n := b.node
 		p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
-		p.RivalWrites = n.RivalWrites
+		p.RivalWrites, p.Earlier = n.RivalWrites, s.set.backups.Earlier
 		p.MovedTo, p.Departures, p.Newest, p.Claims = n.MovedTo, n.Departures, n.Newest, n.Claims
 		p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		if certs := s.peerCerts(); certs != nil {
@@ -94,6 +94,9 @@ func (s *Server) certificateRefusal(peerURLs []string) error {
 
 // writesRefused omits the advice, which names roles and tables.
 func (s *Server) writesRefused() (cause string) {
+	if s.set.backups.Overdue() {
+		return "the continuous backup is overdue"
+	}
 	if s.reporter.Roster != nil {
 		if err := s.reporter.Roster().Refusal(); err != nil {
 			cause = advice.Cause(err)

@@ -49,11 +49,13 @@ type BackupConfig struct {
 	EncryptTo    string // --backup-encrypt-to: age public keys or files of them, separated by commas
 	IdentityFile string // --backup-identity-file: age private keys
 
-	RestoreOrigin string // --restore-origin: "own" restores only this machine's backups at startup; "any" if empty
+	RestoreOrigin string // --restore-origin: "any" also restores other machines' backups at startup; "own" if empty
 	MachineName   string // --machine-name: identifies the machine in backups; detected if empty
 
 	S3HostStyle bool   // --snapshot-s3-host-style
 	S3EnvFile   string // --snapshot-s3-env-file: has AWS variables
+
+	ContinuousMaxLag time.Duration // --continuous-backup-max-lag: 0 is a minute without a volume, and otherwise no limit
 }
 
 // The values of ClusterConfig.InitialClusterState.

@@ -37,12 +37,14 @@ func (s *Server) build() error {
 	set := s.set
 	registry, facts, reported := newRegistry(s.backend), newFactsRegistry(s.backend), prometheus.NewRegistry()
 	facts.MustRegister(expiryCollector{s})
-	err := set.backups.Attach(s.backend.forBackups(), facts)
+	s.registry, s.reporter = registry, s.newReporter(reported)
+	backedUp := s.backend.forBackups()
+	backedUp.AskEarlier = s.reporter.AskEarlier
+	err := set.backups.Attach(backedUp, facts)
 	if err != nil {
 		return err
 	}
 	reported.MustRegister(facts)
-	s.registry, s.reporter = registry, s.newReporter(reported)
 	s.monitor = health.NewMonitor(s.reporter.Judge)
 	registry.MustRegister(facts, set.protection.Missing, s.monitor)
 	cfg := server.Config{
@@ -53,6 +55,7 @@ func (s *Server) build() error {
 		CheckJobs:            s.backend.jobs.Check,
 		CheckWrites:          s.backend.checkWrites,
 		WritesRefused:        s.writesRefused,
+		BackupOverdue:        set.backups.Overdue,
 		ClientClusterID:      s.backend.clusterID.Load,
 		MemberID:             s.backend.memberID,
 		Name:                 set.Name,

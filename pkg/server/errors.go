@@ -76,6 +76,10 @@ var errTooManyLeases = status.Error(codes.ResourceExhausted, "keelson: this user
 var errLostWrites = status.Error(codes.Aborted,
 	"keelson: the database has lost acknowledged writes, on which this request may depend: read the data again before you repeat it")
 
+// errBackupOverdue is keelson's own. The write has had no effect.
+var errBackupOverdue = status.Error(codes.Unavailable,
+	"keelson: writes are refused until the continuous backup has caught up, because they could be lost: run keelson status")
+
 // errTransferTimeout is etcd's, which has no variable for it that clients can use.
 var errTransferTimeout = status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")
 

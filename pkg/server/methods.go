@@ -25,6 +25,8 @@ import (
 //	interceptUnary  counts it, and logs it if it was slow          changes, blocking
 //	reject          refuses it on a learner, or if the client      learner, patient
 //	                requires a leader and there is none
+//	BackupOverdue   refuses a write that would not reach the       as for guardWrite
+//	                backup of a server without a volume
 //	guardWrite      refuses a write in a long outage of a shared   changes, reads, sideEffects,
 //	                database, or after lost writes (database.go)   survivesLoss
 //	routeRead       lets the leader answer it instead, while       relayed
@@ -53,6 +55,9 @@ func (s *Server) serve(ctx context.Context, m *method, req any, handler grpc.Una
 	defer span.End()
 	if err := s.reject(ctx, m, req); err != nil {
 		return nil, err
+	}
+	if s.cfg.BackupOverdue != nil && s.cfg.BackupOverdue() && m.writes(req) && !m.survivesLoss { // readers must be able to log in
+		return nil, errBackupOverdue
 	}
 	if s.cfg.Database != nil && m.writes(req) {
 		return s.guardWrite(ctx, m, func(ctx context.Context) (any, error) { return s.serveHere(ctx, m, req, handler) })

@@ -111,6 +111,9 @@ type Config struct {
 	// anybody, but does not fail: reads may work, and other servers would refuse writes as well.
 	WritesRefused func() string
 
+	// BackupOverdue, if set and true, refuses writes before they have any effect. It must not block.
+	BackupOverdue func() bool
+
 	// Report, if set, returns the JSON report of keelson status. If alone is set, it covers only
 	// this server. If user is not empty, it names no other user.
 	Report func(ctx context.Context, alone bool, user string) ([]byte, error)

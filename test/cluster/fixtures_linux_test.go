@@ -116,7 +116,7 @@ func TestStoredData(t *testing.T) {
 		says(t, 0, "purge /key --yes --from="+f.Endpoint, "2 past versions", "Purged.")
 
 		restored := harness.StartServer(t, harness.Keelson,
-			"--datastore", "sqlite", "--continuous-backup="+f.Dir+"/backup", "--restore-if-empty")
+			"--datastore", "sqlite", "--continuous-backup="+f.Dir+"/backup", "--restore-if-empty", "--restore-origin=any")
 		says(t, 0, "get /key --user=root:secret --dial-timeout=1m --from="+restored.Endpoint, "value-2")
 	})
 }

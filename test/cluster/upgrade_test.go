@@ -127,7 +127,8 @@ func testReleasedStore(t *testing.T, datastore string) {
 		}
 	}
 	s.Kill()
-	restored := harness.StartServer(t, harness.Keelson, "--continuous-backup="+backup, "--restore-if-empty", "--machine-name=replacement")
+	restored := harness.StartServer(t, harness.Keelson, "--continuous-backup="+backup, "--restore-if-empty",
+		"--machine-name=replacement", "--restore-origin=any")
 	if !prints("value-2", "get", "/key", "--from="+restored.Endpoint) {
 		t.Error("a restore lacks the last write")
 	}

@@ -69,7 +69,7 @@ type header struct {
 	Asks    bool    `json:"asks,omitempty"`    // writer: it only asks whether the previous one runs
 	Prompt  bool    `json:"prompt,omitempty"`  // writer: it looks for a later claim every promptInterval
 	Session string  `json:"session,omitempty"` // writer: Options.Session
-	Process process `json:"process,omitzero"`  // writer
+	Process Process `json:"process,omitzero"`  // writer
 }
 
 type frame struct {

@@ -17,9 +17,14 @@ type Metrics struct {
 	Drill  atomic.Bool               // the server is a restore drill, or is finding out
 	oldest atomic.Pointer[time.Time] // of the changes that are not shipped; nil if there are none
 
-	active, conflict, vanished, restorable, timeline, revision prometheus.Gauge
-	dataLost, earliest, undeletable                            prometheus.Gauge
-	failures, requests, bytes                                  prometheus.Counter
+	// Limit is the lag from which the backup is Overdue, or 0 if it never is. It is set before the first use.
+	Limit     time.Duration
+	conflicts atomic.Bool
+	baseless  atomic.Pointer[time.Time] // since when the timeline cannot be restored; nil if it can
+
+	active, vanished, restorable, timeline, revision prometheus.Gauge
+	dataLost, earliest, undeletable                  prometheus.Gauge
+	failures, requests, bytes                        prometheus.Counter
 
 	proven, checked timeGauge
 }
@@ -39,7 +44,12 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		g.GaugeFunc = auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, g.value)
 	}
 	m.active = gauge("active", "1 if this server is responsible for writing the continuous backup.")
-	m.conflict = gauge("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, or it is encrypted and --backup-encrypt-to is not set.")
+	condition := func(name, help string, holds func() bool) {
+		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, func() float64 { return truth(holds()) })
+	}
+	condition("conflict", "1 if this server cannot write the continuous backup: either the backup holds different data, "+
+		"or it is encrypted and --backup-encrypt-to is not set.", m.conflicts.Load)
+	condition("overdue", "1 if this server refuses writes, because they would not reach the continuous backup in time.", m.Overdue)
 	m.dataLost = gauge("data_lost", "1 if this server started empty although the continuous backup has data.")
 	m.vanished = gauge("vanished", "1 if the continuous backup's location was found empty after use, as when its volume is not mounted.")
 	m.restorable = gauge("restorable", "1 if the continuous backup's current timeline has a full copy of the data, which a restore needs.")
@@ -66,6 +76,25 @@ func (m *Metrics) Lag() time.Duration {
 	return 0
 }
 
+// Overdue reports whether new changes cannot be expected to become restorable within Limit.
+func (m *Metrics) Overdue() bool {
+	if m.Limit == 0 {
+		return false
+	}
+	if since := m.baseless.Load(); since != nil && time.Since(*since) > m.Limit {
+		return true
+	}
+	return m.conflicts.Load() || m.Lag() > m.Limit
+}
+
+func (m *Metrics) setBase(exists bool) {
+	if exists {
+		m.baseless.Store(nil)
+	} else {
+		m.baseless.CompareAndSwap(nil, new(time.Now()))
+	}
+}
+
 func (m *Metrics) behind(since time.Time) {
 	if oldest := m.oldest.Load(); oldest == nil || since.Before(*oldest) {
 		m.oldest.Store(&since)
@@ -75,7 +104,8 @@ func (m *Metrics) caughtUp() { m.oldest.Store(nil) }
 
 func (m *Metrics) setActive(active bool) {
 	if m.active.Set(truth(active)); !active {
-		m.conflict.Set(0)
+		m.conflicts.Store(false)
+		m.setBase(true)
 		m.dataLost.Set(0)
 		m.caughtUp()
 	}

@@ -143,7 +143,14 @@ type Claim struct {
 	Server  string // its name and host
 	Stopped bool   // normally, after its last upload
 	home    home
+	id      string
+	process Process
 }
+
+// HasEnded reports whether the server is known not to run, so that h need not ask it.
+func (c Claim) HasEnded(h system.Host) bool { return c.Stopped || c.process.Exited(h) }
+
+func (c Claim) is(h header) bool { return c.id != "" && c.id == h.ID }
 
 // RanIn reports whether the server had this data directory, on a host with the name of h.
 func (c Claim) RanIn(h system.Host, dataDir string) bool { return c.home.is(homeOf(h, dataDir)) }
@@ -151,7 +158,9 @@ func (c Claim) RanIn(h system.Host, dataDir string) bool { return c.home.is(home
 // LastClaim returns the zero value if there is no readable claim.
 func (b *Backup) LastClaim(ctx context.Context) (Claim, error) {
 	h, err := b.holder(ctx, "")
-	return Claim{Series: h.series(), Server: h.Server, Stopped: b.has(h.Name + stoppedSuffix), home: h.Home}, err
+	return Claim{
+		Series: h.series(), Server: h.Server, Stopped: b.has(h.Name + stoppedSuffix), home: h.Home, id: h.ID, process: h.Process,
+	}, err
 }
 
 // Glance returns the claim of a listed backup, and the times of its oldest full copy and its last upload.

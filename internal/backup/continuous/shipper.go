@@ -90,7 +90,8 @@ type Options struct {
 	KeepAll func() bool               // if set and true, nothing expires
 	Held    func(timeline int64) bool // the same for one timeline
 
-	Seed Seed // set if this process has restored the data
+	Seed   Seed  // set if this process has restored the data
+	Silent Claim // set if it has asked that claim's server before, in vain
 
 	Aside   snapshot.Aside   // for full copies and proofs
 	Now     func() time.Time // the clock of the records
@@ -195,8 +196,14 @@ const (
 	// keelson status tolerates.
 	fenceInterval = 45 * time.Second
 
-	// promptInterval takes its place in a cluster, whose recovery waits for the answer: see AskWriter.
+	// promptInterval takes its place in a cluster and without a volume, where a recovery waits for the answer: see AskWriter.
 	promptInterval = 8 * time.Second
+
+	// promptPause takes the place of maxPause without a volume, where a late attempt would refuse writes.
+	promptPause = 2 * time.Second
+
+	// LastChance is how long a server without a volume keeps trying to upload its last changes when it stops.
+	LastChance = time.Minute
 )
 
 // Run ships until ctx ends. Once finish is closed, it ships what is left and returns whether the
@@ -212,7 +219,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 		keeping.Go(func() { s.watchLeader(ctx) })
 	}
 	tick := min(s.Interval, time.Second)
-	var logged time.Time
+	var logged, finished time.Time
 	for failures, final, woken := 0, false, false; ; {
 		began := time.Now()
 		leads, err := s.step(ctx, final, woken)
@@ -230,8 +237,7 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 			} else if !logged.IsZero() {
 				s.Log.Warn("this server no longer writes the continuous backup, which may still fail: check keelson status")
 			}
-			hasBase := s.hasParent || s.copied.Load() == s.progress.Load().timeline
-			failures, logged, complete = 0, time.Time{}, final && hasBase // the keeper still gets its time
+			failures, logged, complete = 0, time.Time{}, final && s.hasBase() // the keeper still gets its time
 		default:
 			if !errors.Is(err, errSuperseded) { // the next attach tells whether that is a problem
 				s.Metrics.failures.Inc()
@@ -242,12 +248,15 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 				s.Log.WithError(err).Error("the continuous backup fails; retrying")
 				logged = time.Now()
 			}
-			if final && failures >= finalTries {
+			if final && failures >= finalTries && !s.mustPersist(err, finished) {
 				return false
 			}
-			pause, wake = jobs.Backoff{First: tick, Last: maxPause}.Nth(failures), nil
+			if final && failures == finalTries {
+				s.Log.WithError(err).Warnf("the stop waits for up to %v, because the backup lacks the last changes", LastChance)
+			}
+			pause, wake = s.backoff(tick).Nth(failures), nil
 		}
-		if final {
+		if final && failures < finalTries {
 			pause = 20 * time.Millisecond
 		}
 		woken = false
@@ -257,9 +266,29 @@ func (s *Shipper) Run(ctx context.Context, finish <-chan struct{}) (complete boo
 			woken = true
 		case <-finish:
 			final, finish, failures, s.audited = true, nil, 0, time.Time{}
+			finished = time.Now()
 		case <-ctx.Done():
 		}
 	}
+}
+
+func (s *Shipper) backoff(first time.Duration) jobs.Backoff {
+	if s.isOnlyCopy() {
+		return jobs.Backoff{First: first, Last: promptPause}
+	}
+	return jobs.Backoff{First: first, Last: maxPause}
+}
+
+// mustPersist reports whether a server that has begun to stop at finished tries again after err.
+func (s *Shipper) mustPersist(err error, finished time.Time) bool {
+	unshipped := s.Store.Position() > s.tip.End.Position
+	return s.isOnlyCopy() && unshipped && !errors.Is(err, errConflict) && time.Since(finished) < LastChance
+}
+
+// hasBase reports whether a restore has a state to which it can apply the timeline's changes.
+func (s *Shipper) hasBase() bool {
+	timeline := s.progress.Load().timeline
+	return s.hasParent || s.copied.Load() == timeline || s.restorable.Load() == timeline
 }
 
 // step ships what is due. flush ships everything, and woken does not wait for Interval.
@@ -275,11 +304,12 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 		s.Metrics.behind(time.Now())
 		s.mayShipPlain.Store(false) // another server may have encrypted meanwhile
 		if err = s.attach(ctx); err == nil || errors.Is(err, errConflict) {
-			s.Metrics.conflict.Set(truth(err != nil))
+			s.Metrics.conflicts.Store(err != nil)
 			s.Metrics.dataLost.Set(truth(errors.Is(err, errDataLost)))
 		}
 	}
 	if err == nil {
+		s.Metrics.setBase(s.hasBase())
 		err = s.ship(ctx, flush, woken)
 	}
 	if err == nil && s.restorable.Load() == s.progress.Load().timeline { // a full copy may be all that was uploaded
@@ -291,8 +321,13 @@ func (s *Shipper) step(ctx context.Context, flush, woken bool) (leads bool, err 
 	return true, err
 }
 
-// isPrompt reports whether this server is a node of a cluster.
-func (s *Shipper) isPrompt() bool { return s.Shared && s.DataDir != "" }
+func (s *Shipper) isNode() bool { return s.Shared && s.DataDir != "" }
+
+// isPrompt reports whether this server looks for a question every promptInterval.
+func (s *Shipper) isPrompt() bool { return s.isNode() || s.isOnlyCopy() }
+
+// isOnlyCopy reports whether the backup has the only lasting copy of the data.
+func (s *Shipper) isOnlyCopy() bool { return s.Metrics.Limit > 0 }
 
 // audit checks that the bucket is still this writer's. Uploads succeed in an emptied bucket, and an
 // idle server has no upload that could meet the fence.

@@ -48,23 +48,25 @@ func (h header) answersWithin(patience time.Duration) time.Duration {
 	return patience
 }
 
-// process identifies a writer to others on its machine, which need not wait if it has exited.
-type process struct {
+// Process identifies a writer to others on its machine, which need not wait if it has exited.
+type Process struct {
 	Namespace string `json:"namespace"` // of PID; unique to one boot, and empty if unknown
 	PID       int    `json:"pid"`
 }
 
-func ownProcess(h system.Host) process {
+// OwnProcess returns the zero value if the system does not identify its boot.
+func OwnProcess(h system.Host) Process {
 	boot, err := os.ReadFile(h.Path("/proc/sys/kernel/random/boot_id"))
 	namespace, linkErr := os.Readlink(h.Path("/proc/self/ns/pid"))
 	if err != nil || linkErr != nil {
-		return process{}
+		return Process{}
 	}
-	return process{strings.TrimSpace(string(boot)) + namespace, h.OS().PID()}
+	return Process{strings.TrimSpace(string(boot)) + namespace, h.OS().PID()}
 }
 
-func (p process) exited(h system.Host) bool {
-	return p.Namespace != "" && p.Namespace == ownProcess(h).Namespace && !h.OS().Runs(p.PID)
+// Exited reports whether p is known to have exited.
+func (p Process) Exited(h system.Host) bool {
+	return p.Namespace != "" && p.Namespace == OwnProcess(h).Namespace && !h.OS().Runs(p.PID)
 }
 
 // holder returns the newest claim that does not merely ask, and is not for the data named except.
@@ -85,7 +87,7 @@ func (b *Backup) holder(ctx context.Context, except string) (header, error) {
 func (s *Shipper) addClaim(ctx context.Context, b *Backup, asks bool) (string, error) {
 	h := header{
 		ID: rand.Text(), Name: fmt.Sprintf(writerName, b.writer+1), Data: s.name, Series: s.series(ctx), Time: s.Now().Unix(),
-		Server: s.Server, Home: homeOf(s.Host, s.DataDir), Session: s.Session, Process: ownProcess(s.Host), Asks: asks, Prompt: s.isPrompt(),
+		Server: s.Server, Home: homeOf(s.Host, s.DataDir), Session: s.Session, Process: OwnProcess(s.Host), Asks: asks, Prompt: s.isPrompt(),
 	}
 	b.writer++
 	return h.ID, create(ctx, s.Bucket, h.Name, frame{header: h}.encode())
@@ -102,13 +104,13 @@ func (s *Shipper) awaitTurn(ctx context.Context, b *Backup, newest Timeline, con
 	}
 	drill := drillPrefix + s.name
 	revision, _ := s.Store.Revision()
-	recovered := s.isPrompt() && bump.IsRecovery(newest.Newest.Revision, revision) // so the holder may be in the other cluster
-	alone := s.Alone != nil && s.Alone()                                           // so the holder may be the original of this clone
+	recovered := s.isNode() && bump.IsRecovery(newest.Newest.Revision, revision) // so the holder may be in the other cluster
+	alone := s.Alone != nil && s.Alone()                                         // so the holder may be the original of this clone
 	maybePeer := s.Shared && !recovered && !alone
 	c := contender{
 		own: holder.Session == s.Session, sameData: continues || cmp.Or(holder.Data, newest.tip.Data) == s.name,
 		sameLog: maybePeer || s.writer != 0 || holder.Home.is(homeOf(s.Host, s.DataDir)),
-		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.exited(s.Host),
+		stopped: b.has(holder.Name+stoppedSuffix) || holder.Process.Exited(s.Host) || s.Silent.is(holder),
 		drill:   b.has(drill), answered: time.Since(s.answered) < askInterval,
 	}
 	next := c.turn()

@@ -9,6 +9,7 @@
 //	.keelson-<id>.drill-<time>                       marker: that snapshot is of a restore drill
 //	.keelson-<id>.was-<name>                         marker: the cluster <id> was founded on the data <name>
 //	.keelson-<id>.origin-<seq>-<hash>                a record of package lineage
+//	.keelson-<id>.running                            see Beacon
 //
 // The name of an encrypted snapshot also ends in .age.
 package inventory

@@ -37,3 +37,6 @@ func (inv Inventory) Alias(id string) string {
 	}
 	return id
 }
+
+// Beacon returns the name of the object that exists while a server runs on the data id, or after it has crashed.
+func Beacon(id string) string { return HiddenPrefix + id + ".running" }

@@ -54,6 +54,8 @@ type Config struct {
 
 	S3HostStyle bool
 	S3EnvFile   string
+
+	ContinuousMaxLag time.Duration
 }
 
 // S3Options returns the S3 settings in c, which apply to every bucket.
@@ -71,7 +73,7 @@ func (s *Service) strayS3() bool {
 }
 
 func (s *Service) parseContinuous() (err error) {
-	s.RestoreOrigin = cmp.Or(strings.ToLower(strings.TrimSpace(s.RestoreOrigin)), OriginAny)
+	s.RestoreOrigin = cmp.Or(strings.ToLower(strings.TrimSpace(s.RestoreOrigin)), OriginOwn)
 	switch {
 	case s.RestoreOrigin != OriginAny && s.RestoreOrigin != OriginOwn:
 		return fmt.Errorf("--restore-origin=%s: use %s or %s", s.RestoreOrigin, OriginOwn, OriginAny)

@@ -155,7 +155,10 @@ func presence(at lineage.Writer) lineage.Presence {
 
 func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 	const startOver = "To start without data, run keelson reset"
-	location := s.stores()[0].String()
+	location, accept := s.stores()[0].String(), "run keelson restore"
+	if !f.start.Stranger && !f.start.Reset {
+		accept += ", or set --restore-origin=any"
+	}
 	switch outcome {
 	case lineage.RefuseUnmounted:
 		return ErrUnmounted.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s",
@@ -172,10 +175,12 @@ func (s *Service) refusal(f *found, outcome lineage.Outcome) error {
 			location, f.start.Candidates(), startOver)
 	case lineage.RefuseAnonymous:
 		return ErrForeign.Errorf("this server has no data, and nothing tells its container from another site's, so the backups in %s may not be its own. "+
-			"Their origin is %s. First set --machine-name. Then, if they are this site's, run keelson restore. %s", location, f.start.Origin(), startOver)
+			"Their origin is %s. First set --machine-name. Then, if they are this site's, %s. %s",
+			location, f.start.Origin(), accept, startOver)
 	case lineage.RefuseForeign:
-		return ErrForeign.Errorf("this server has no data, and the backups in %s are not its own. Their origin is %s. If this machine replaces that one, run keelson restore. "+
-			"If it is another site, give it its own backup location. %s", location, f.start.Origin(), startOver)
+		return ErrForeign.Errorf("this server has no data, and the backups in %s are not its own. Their origin is %s. "+
+			"If this machine replaces that one, %s. If it is another site, give it its own backup location. %s",
+			location, f.start.Origin(), accept, startOver)
 	}
 	if len(f.Timelines) == 0 { // the snapshot may be much older than the backup on a missing volume
 		return ErrLogLacks.Errorf("%s has no continuous backup with data, although snapshots exist: mount its volume, or run keelson restore %s",

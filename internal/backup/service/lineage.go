@@ -118,6 +118,9 @@ func (s *Service) watchLineage(ctx context.Context, in objstore.Store, checked f
 		s.guard.recheck(ctx, in)
 		if in == s.snapshotStore {
 			c, own := s.keeper.Catalog()
+			if s.server.IsNode && c.HasSwitched(own) {
+				s.keeper.Link(ctx, own.Series, s.server.AskEarlier(ctx, own.Series))
+			}
 			first = cmp.Or(first, &c.Inventory)
 			s.markDrills(ctx, c, own, first)
 			pause = min(pause, time.Until(s.schedule.Next(time.Now())))
@@ -280,6 +283,15 @@ func (s *Service) Origin() *health.Origin {
 		origin.Inherited = newest.Time
 	}
 	return origin
+}
+
+// Earlier returns the series of the data, and those that it has had before. It does no I/O.
+func (s *Service) Earlier() *health.Origin {
+	if s.keeper == nil {
+		return nil
+	}
+	c, own := s.keeper.Catalog()
+	return &health.Origin{Series: own.Series, Earlier: c.Earlier(own)}
 }
 
 // Acknowledge clears the notices of Origin.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,8 +42,15 @@ func (s *Service) Restore(ctx context.Context, cfg driver.Config, dryRun bool) (
 	}
 	if err == nil {
 		err = s.awaitRestore(ctx, func(ctx context.Context) error {
-			found, err := s.findBackup(ctx)
-			if err != nil || dryRun {
+			if dryRun {
+				_, err := s.findBackup(ctx)
+				return err
+			}
+			found, err := s.findAbandoned(ctx)
+			if errors.Is(err, ErrInUse) { // that may be another instance, which has just restored this database
+				return cmp.Or(target.Check(ctx), err)
+			}
+			if err != nil {
 				return err
 			}
 			return s.restore(ctx, job, found)

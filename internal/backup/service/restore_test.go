@@ -16,6 +16,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -24,7 +25,7 @@ import (
 
 func TestRestoreIfEmptyWithOnlyUsers(t *testing.T) {
 	t.Parallel()
-	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true, RestoreOrigin: "any"}
 	first, _ := start(t, embed.Config{Backup: settings})
 	nodetest.AwaitShipped(t, settings.Continuous, 1)
 	_, err := clientOf(t, first).UserAddWithOptions(t.Context(), "alice", "", &clientv3.UserAddOptions{NoPassword: true})
@@ -54,7 +55,7 @@ func TestRestoreIfEmptyWithOnlySnapshots(t *testing.T) {
 
 func TestRestoreIfEmptyNamesNewerSnapshot(t *testing.T) {
 	t.Parallel()
-	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true}
+	settings := embed.BackupConfig{Continuous: t.TempDir(), RestoreIfEmpty: true, RestoreOrigin: "any"}
 	first, _ := start(t, embed.Config{Backup: settings})
 	nodetest.AwaitShipped(t, settings.Continuous, 1)
 	_, err := clientOf(t, first).Put(t.Context(), "a", "v")
@@ -78,7 +79,7 @@ func TestRestoreIfEmptyNeverStartsEmpty(t *testing.T) {
 		t.Helper()
 		s, err := embed.Start(t.Context(), embed.Config{
 			DataDir: dataDir, ListenClientURLs: []string{"unix://" + dataDir + "/k.sock"}, Logger: testaid.NoLog(),
-			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
+			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true, RestoreOrigin: "any"},
 		})
 		if err == nil {
 			err = s.Close()
@@ -126,7 +127,7 @@ func TestRestoreIfEmptyRefusesRemains(t *testing.T) {
 		data := testaid.ShortDir(t)
 		cfg := embed.Config{
 			DataDir: data, ListenClientURLs: []string{"unix://" + data + "/k.sock"}, Logger: testaid.NoLog(),
-			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true},
+			Backup: embed.BackupConfig{Continuous: dir, RestoreIfEmpty: true, RestoreOrigin: "any"},
 		}
 		s, err := embed.Start(t.Context(), cfg)
 		if err == nil {
@@ -149,6 +150,7 @@ func TestRestoreIfEmptyFromSnapshots(t *testing.T) {
 	testaid.Must(t, err)
 	settings := embed.BackupConfig{
 		Schedule: "@every 1s", Dir: t.TempDir() + "/new", RestoreIfEmpty: true, EncryptTo: key.Recipient().String(), IdentityFile: t.TempDir() + "/key",
+		RestoreOrigin: "any",
 	}
 	testaid.Must(t, os.WriteFile(settings.IdentityFile, []byte(key.String()), 0o600))
 	for losses := range int64(3) {
@@ -177,10 +179,14 @@ func awaitFile(t *testing.T, pattern string) {
 func TestRestoreIfEmptyIgnoresDrill(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	cfg := embed.Config{Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), RestoreIfEmpty: true}}
+	cfg := embed.Config{Backup: embed.BackupConfig{Schedule: "@every 1s", Dir: t.TempDir(), RestoreIfEmpty: true, RestoreOrigin: "any"}}
 	production, _ := start(t, cfg)
 	awaitFile(t, fmt.Sprintf("%s/keelson-*-%d-*", cfg.Backup.Dir, etcdtest.PutSome(t, clientOf(t, production), "a")))
 	node := cfg
+	node.DataDir = testaid.ShortDir(t) + "/data"
+	clitest.MustRun(t, "restore", "--yes", "--data-dir="+node.DataDir, "--machine-name=drill",
+		"--snapshot-schedule=@daily", "--snapshot-dir="+cfg.Backup.Dir)
+	node.Backup.MachineName = "drill"
 	node.Cluster.ListenPeerURLs = []string{"unix://" + testaid.ShortDir(t) + "/peer"}
 	drill, _ := start(t, node)
 	<-drill.Ready()

@@ -19,6 +19,8 @@
 //   - Servers that share their data miss a rollback if they pass the backup's revision and restart before it answers.
 //   - A server notices a drill within a minute, or 15 minutes with only snapshots in S3, and when it stops. If it crashes
 //     before that, it takes the drill for a stand-in.
+//   - An empty server takes another one for stopped if that does not reach the backup location at the moment. So it does
+//     with a server that has only snapshots, and is too old to keep a beacon.
 //   - A share that is not in fstab or a mount unit looks like an empty directory while it is not mounted.
 //   - Nodes rank their continuous backups without reading them, so a damaged one can outrank another node's.
 //   - A cluster with a witness restores at startup only with --cluster-size.
@@ -75,6 +77,9 @@ type Server struct {
 	Alone  func() bool // whether the node is its cluster's only member; nil unless IsNode
 
 	LockSnapshots func(context.Context, time.Duration) (release func(), err error) // backup.Options.Lock; nil unless IsNode
+
+	// AskEarlier returns the other nodes' results of Service.Earlier for a series. It is called only if IsNode.
+	AskEarlier func(ctx context.Context, series string) []string
 }
 
 // Service runs the backups that are configured, which may be none.
@@ -85,10 +90,11 @@ type Service struct {
 	server Server
 	purges purgeCopies
 
-	writer   lineage.Writer  // at the start
-	restored restore.Result  // set by Restore
-	keeper   *lineage.Keeper // nil without backups
-	checked  chan struct{}   // closed once the keeper has looked at a location
+	writer   lineage.Writer   // at the start
+	restored restore.Result   // set by Restore
+	silent   continuous.Claim // likewise; its server has not answered
+	keeper   *lineage.Keeper  // nil without backups
+	checked  chan struct{}    // closed once the keeper has looked at a location
 
 	started            wallclock.Stamp
 	crashed            bool // the last process on the data directory has not closed it
@@ -128,7 +134,7 @@ func New(opt Options) (s *Service, err error) {
 	if s.keys, err = agekey.Load(s.EncryptTo, s.IdentityFile); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.parseContinuous(), s.parseSnapshots()); err != nil {
+	if err := cmp.Or(s.parseContinuous(), s.parseSnapshots(), s.parseMaxLag()); err != nil {
 		return nil, err
 	}
 	s.purges = newPurgeCopies(s.keys)
@@ -146,12 +152,16 @@ func New(opt Options) (s *Service, err error) {
 // Attach prepares the backups of server, and registers their metrics.
 func (s *Service) Attach(server Server, registry prometheus.Registerer) error {
 	s.server = server
+	if s.isWritten() {
+		s.forgetRival()
+	}
 	if len(s.stores()) > 0 {
 		s.prepareLineage(registry)
 		s.prepareComparisons()
 	}
 	if s.logStore != nil {
 		s.metrics = continuous.NewMetrics(registry)
+		s.metrics.Limit = s.lagLimit()
 	}
 	if s.snapshotStore != nil {
 		return s.prepareSnapshots(registry)
@@ -172,6 +182,9 @@ func (s *Service) Start(ctx context.Context) {
 			watching.Go(func() { jobs.Do(jobs.Lineage, func() { s.watchLineage(ctx, in, checked) }) })
 			watching.Go(func() { jobs.Do(jobs.BackupWatch, func() { s.watchVersions(ctx, in) }) })
 		}
+		if s.snapshotStore != nil && s.Dir != "" { // otherwise the snapshots are lost with the data
+			watching.Go(func() { jobs.Do(jobs.BackupWatch, func() { s.keepBeacon(ctx) }) })
+		}
 		if s.scheduler != nil {
 			_ = s.scheduler.Run(ctx) // the result is always nil
 		}
@@ -190,6 +203,9 @@ func (s *Service) Finish() {
 		defer s.recordStop()
 	}
 	deadline := time.Now().Add(stopTimeout)
+	if s.ContinuousMaxLag > 0 {
+		deadline = deadline.Add(continuous.LastChance)
+	}
 	if !s.scheduling.wait(stopTimeout) {
 		s.Log.WithField("after", stopTimeout.String()).Warn("a backup does not finish; the server stops without it")
 	}

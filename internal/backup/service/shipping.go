@@ -54,7 +54,7 @@ func (s *Service) Ship(st *store.Store, data driver.Log, sharedDatabase bool) {
 		Bucket: s.logStore, Keys: s.keys, Metrics: s.metrics, Log: s.Log, Server: s.Name + " on " + cmp.Or(s.Host.Name(), "an unknown host"),
 		Interval: s.ContinuousInterval, LazyInterval: s.ContinuousLazyInterval, Retention: s.ContinuousRetention,
 		Store: st, Tap: s.tap, Name: data.Name, Leads: data.Leads, Shared: s.server.IsNode || sharedDatabase, Alone: s.server.Alone,
-		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.restored.Seed,
+		Aside: snapshot.Aside{Beside: dir}, DataDir: dir, Now: s.Now, Seed: s.restored.Seed, Silent: s.silent,
 		Series:      func(ctx context.Context, data string) string { return s.keeper.Series(ctx, s.logStore, data) },
 		Compare:     s.compareLog,
 		Replaced:    s.compareReplaced,

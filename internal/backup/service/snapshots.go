@@ -46,7 +46,7 @@ func (s *Service) prepareSnapshots(registry prometheus.Registerer) error {
 		Verify:   readSnapshot,
 		Size:     func() int64 { return s.server.Newest().LiveBytes() },
 		Mine:     s.isBackupLeader,
-		OwnCopy:  func() bool { return s.RestoreIfEmpty && !objstore.IsS3(s.Dir) && !s.isDrill() }, // any server may be the one that restores
+		OwnCopy:  s.needsOwnCopy,
 		Lock:     s.server.LockSnapshots,
 		Doubt:    s.retentionHold,
 		Others:   s.otherRetentions,
@@ -113,6 +113,16 @@ func (s *Service) isBackupLeader() (bool, error) {
 		return false, nil
 	}
 	return now.Log.Leads()
+}
+
+// needsOwnCopy implements backup.Options.OwnCopy. Any server may be the one that restores, and only its own snapshots
+// make its earlier ones expire.
+func (s *Service) needsOwnCopy() bool {
+	if objstore.IsS3(s.Dir) || s.isDrill() {
+		return false
+	}
+	c, own := s.keeper.Catalog()
+	return s.RestoreIfEmpty || c.HasEarlierSnapshots(own)
 }
 
 func (s *Service) isDrill() bool { return s.metrics != nil && s.metrics.Drill.Load() }

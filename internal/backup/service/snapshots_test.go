@@ -191,10 +191,10 @@ func TestBackupsToS3(t *testing.T) {
 	etcdtest.PutSome(t, clientOf(t, s), "a")
 	testaid.AwaitLog(t, hook, "backup done", 3)
 	// Close may interrupt the next backup before it has removed the oldest one.
-	testaid.Eventually(t, "the bucket has two backups, the marker of the owner and the record", func() bool {
+	testaid.Eventually(t, "the bucket has two backups, the marker of the owner, the record and the beacon", func() bool {
 		list, err := backend.ListBucket("backups", nil, gofakes3.ListBucketPage{})
 		testaid.Must(t, err)
-		return len(list.Contents) == 4
+		return len(list.Contents) == 5
 	})
 	if err := s.Close(); err != nil {
 		t.Error(err)

@@ -266,7 +266,7 @@ func TestWritesShippedAfterRestore(t *testing.T) {
 	old.swap("shipped", "last")
 	old.stop()
 
-	s := newSite(t, "machine-name: b", "continuous-backup: "+log, "restore-if-empty: true")
+	s := newSite(t, "machine-name: b", "continuous-backup: "+log, "restore-if-empty: true", "restore-origin: any")
 	s.start("--continuous-backup=" + early)
 	s.swap("shipped", "new")
 	s.stop()

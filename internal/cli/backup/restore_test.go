@@ -304,7 +304,7 @@ func TestEmptyContinuousBackupIsNoReasonForSnapshot(t *testing.T) {
 	s.stop()
 	testaid.Must(t, os.RemoveAll(s.dir+"/data"))
 	shows(t, clitest.ExitFailed, s.restore+"--yes", "check the location")
-	s.start("--restore-if-empty")
+	s.start("--restore-if-empty", "--restore-origin=any")
 	s.Says("keelson restore " + s.dir + "/daily")
 	s.Ends()
 	shows(t, clitest.ExitOK, s.restore+"--yes "+s.dir+"/daily", "Restored")

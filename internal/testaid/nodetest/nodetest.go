@@ -32,7 +32,7 @@ func CloseNodes[N io.Closer](t *testing.T, nodes ...N) {
 }
 
 // BackupsIn returns the backups in a directory, the oldest first, and what else
-// is there besides their records.
+// is there besides their records and beacons.
 func BackupsIn(t *testing.T, dir string) (found, others []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -42,7 +42,7 @@ func BackupsIn(t *testing.T, dir string) (found, others []string) {
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), "keelson-") && strings.HasSuffix(e.Name(), ".db") {
 			found = append(found, e.Name())
-		} else if !lineage.IsRecord(e.Name()) {
+		} else if !lineage.IsRecord(e.Name()) && !strings.HasSuffix(e.Name(), ".running") {
 			others = append(others, e.Name())
 		}
 	}
