@@ -101,6 +101,31 @@ func (a *actor) longOutage() {
 	a.bucket.refuses--
 }
 
+func shipsAlone(w *world) bool { return shipsToBucket(w) && !isCluster(w) }
+
+// outageWithoutVolume limits the backup's lag, as the Helm chart does. Only a long outage of the bucket may fail a write.
+func (a *actor) outageWithoutVolume() {
+	m := a.with(wanted)[0]
+	a.whileOff(func(m *machine) { m.set("continuous-backup-max-lag", "1m") })
+	a.settleMidway()
+	for _, outage := range []time.Duration{50 * time.Second, 2 * time.Minute} {
+		a.note("the bucket is away for %v", outage)
+		a.bucket.refuses++
+		for began := time.Now(); time.Since(began) < outage; a.sleep(time.Second) {
+			elapsed := time.Since(began)
+			if accepted := a.clients.put(m, ""); accepted && elapsed > 70*time.Second || !accepted && elapsed < 50*time.Second {
+				a.fail(ruleShipping, "%v into the outage, %s accepts a write: %t", elapsed, m, accepted)
+			}
+		}
+		a.bucket.refuses--
+		if !a.within(20*time.Second, func() bool { return a.clients.put(m, "") }) {
+			a.fail(ruleShipping, "%s refuses writes after the outage", m)
+		}
+		a.awaitBackup()
+	}
+	a.whileOff(func(m *machine) { m.set("continuous-backup-max-lag", "") })
+}
+
 func (a *actor) longDowntime() {
 	m := a.take()
 	a.powerOff(m)

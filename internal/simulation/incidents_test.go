@@ -86,6 +86,7 @@ var incidents = []incident{
 	{"purge", 2, (*actor).purgedSecret, isTidy, calm},
 	{"restore-purged", 2, (*actor).restorePurged, canStartEmpty, calm},
 	{"long-outage", 2, (*actor).longOutage, shipsToBucket, calm},
+	{"outage-without-volume", 2, (*actor).outageWithoutVolume, shipsAlone, calm},
 	{"long-downtime", 1, (*actor).longDowntime, isCluster, calm},
 	{"stale-survivor", 1, (*actor).staleSurvivor, hasWitness, calm},
 	{"witness-away", 1, (*actor).witnessAway, hasWitness, calm},

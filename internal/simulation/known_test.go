@@ -16,15 +16,6 @@ type knownFailure struct {
 }
 
 var knownFailures = []knownFailure{
-	// Restored data waits a minute before it takes over the continuous backup. If it grows into a cluster meanwhile, only the
-	// founder knows where it came from. Without the founder, status says that nothing is backed up, and the log advises a new location.
-	{
-		name: "founder lost just after a restore",
-		rule: ruleAdvice,
-		signs: `serves its data as the cluster's first[^\n]*\n[^\n]* lose power\n.*keelson found no data.*join --recover.*` +
-			`BROKEN: [^\n]*: continuous-backup remain:\n[^\n]*belongs to another server`,
-		plan: "1799155103 rollback:765592 lost-disk:549405 +lost-disk:309844 +grow:748856",
-	},
 	// A leader records its own new address only when another member confirms it, and a newcomer calls the recorded one.
 	// So one of two nodes that moves while it runs alone cannot add a node until the lost member is removed.
 	{

@@ -280,7 +280,7 @@ func (a *actor) newNeighbor(origin string) *machine {
 	return m
 }
 
-// drill restores the backup on another machine, by hand or at startup. The site crashes or reboots right afterwards.
+// drill restores the backup on another machine by hand, or tries that at startup. The site crashes or reboots right afterwards.
 func (a *actor) drill() {
 	m, byHand := a.newNeighbor("any"), a.maybe()
 	m.enabled = !byHand
@@ -291,11 +291,10 @@ func (a *actor) drill() {
 		}
 		m.start()
 	}
-	a.sleep(20 * time.Second)
-	if keys, _ := list(m, dataPrefix); len(keys) > 0 && !byHand && !hasProblem(m.status(), "restored-foreign") {
-		a.fail(ruleForeign, "%s has restored the site's data, and does not say so", m)
+	a.sleep(80 * time.Second)
+	if keys, _ := list(m, dataPrefix); len(keys) > 0 && !byHand {
+		a.fail(ruleForeign, "%s has restored the data of a site that still runs", m)
 	}
-	a.sleep(time.Minute)
 	a.pause(snapshotInterval)
 	a.powerOff(m)
 	if a.maybe() || a.site.continuous != inBucket { // without that, only the next snapshot or a clean stop shows that the site ran

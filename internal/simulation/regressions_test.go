@@ -15,6 +15,7 @@ var regressions = map[string]string{
 	"purges":          "28 purge:1 restore-purged:1 restore-purged:4 restore-purged:8 etcd-restore:1",
 	"resets":          "28 reset:1 reset:176 reset:936",
 	"purge and reset": "28 rollback:201 reset:1",
+	"no volume":       "28 outage-without-volume:1 dead-disks:1",
 	"aged leases":     "28 aged-leases:1",
 	"only snapshots":  "24 drill:1 drill:8 drill:9 dead-disks:1 rollback:1 quiet-spell:1", // no continuous backup, and any origin
 
@@ -39,6 +40,7 @@ var regressions = map[string]string{
 	"a lone renewal":    "1715 partition:269542 +kill:382498 aged-leases:1",
 	"two policies":      "1 restart-in-outage:1 shorter-retention:2",
 	"lost pair":         "5 dead-disks:1", // with only local snapshots
+	"earlier snapshots": "5 dead-disks:1 quiet-spell:1",
 
 	// Other sites, on which a plan once failed.
 	"offline bucket":   "1122 restart-in-outage:1 bucket-away:894245 +new-address:352930",

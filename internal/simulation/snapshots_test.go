@@ -128,7 +128,7 @@ func (w *world) checkPileUp(graceHasEnded bool) {
 			limit := w.retention + 1
 			switch {
 			case id == all[len(all)-1].ID:
-			case !graceHasEnded, w.site.snapshots == onDisk && len(w.machines) > 1: // another node may have restored the data
+			case !graceHasEnded:
 				continue
 			case oneWriter:
 				limit = 0
