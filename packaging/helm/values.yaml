@@ -14,7 +14,7 @@ cluster:
   # Kubernetes rejects changes to these two. To grow the volumes, edit the PersistentVolumeClaims.
   size: 8Gi
   storageClass: ""
-  # An existing Secret with the key `token`, from `keelson token`. By default, the chart creates one.
+  # An existing Secret with the key `token`, from `keelson token`. By default, the chart creates one, except under helm template.
   tokenSecret: ""
   # To lower `replicas`, remove the members first, and set this to the present number of pods.
   shrinkFrom: 0
@@ -34,7 +34,7 @@ bucket:
 
 tls:
   # An existing Secret with tls.crt, tls.key and ca.crt, as from cert-manager. By default, the chart creates a CA,
-  # a server certificate, and a client certificate for root. They are valid for ten years.
+  # a server certificate, and a client certificate for root. They are valid for ten years. It creates none under helm template.
   secret: ""
   # More names or IP addresses for the server certificate, when the chart creates it. A change issues a new one, from the same CA.
   dnsNames: []

@@ -238,6 +238,25 @@ func TestValues(t *testing.T) {
 	}
 }
 
+// TestTemplateKeepsSecrets: Argo CD renders the chart for every sync, without access to the cluster.
+func TestTemplateKeepsSecrets(t *testing.T) {
+	tier.Scheduled(t, "helm")
+	const section, render = "Argo CD and helm template", "helm template gitops packaging/helm --set image=$IMAGE"
+	page, k := docspage.Open(t, pageName, section), startCluster(t)
+	if first := k.run(render); first != k.run(render) || !strings.Contains(first, "set tls.secret and cluster.tokenSecret") {
+		t.Fatalf("the output changes, or lacks the advice:\n%s", first)
+	}
+	create := page.Take(t, section, "helm template")
+	k.run(create)
+	before, err := k.secret("gitops-keelson-ca")
+	testaid.Must(t, err)
+	k.run(create + " && " + render + " | kubectl apply --filename=-")
+	if after, err := k.secret("gitops-keelson-ca"); err != nil || !reflect.DeepEqual(before, after) {
+		t.Errorf("the CA has changed: %v", err)
+	}
+	k.awaitReady("gitops", 3)
+}
+
 // TestEveryValueCounts: in every mode, a value changes the workload or is refused.
 func TestEveryValueCounts(t *testing.T) {
 	tier.Scheduled(t, "helm")

@@ -184,6 +184,9 @@ metadata:
   {{- $all = dict "history-retention" "0" "snapshot-schedule" "none" }}
 {{- end }}
 {{- $all = set $all "compact-early" true }}
+{{- if eq .Values.mode "bucket" }}
+  {{- $all = set $all "continuous-backup-max-lag" "1m" }}
+{{- end }}
 {{- range $flag, $value := $own }}{{ $all = set $all $flag $value }}{{ end }}
 {{- toJson $all }}
 {{- end }}

@@ -10,7 +10,8 @@ metadata:
 spec:
   automountServiceAccountToken: false
   enableServiceLinks: false # a Service named keelson would set KEELSON_ variables
-  terminationGracePeriodSeconds: 60
+  {{- /* Without a volume, a stop waits a minute for a bucket that is away. */}}
+  terminationGracePeriodSeconds: {{ ternary 120 60 (eq $mode "bucket") }}
   {{- range $field := list "imagePullSecrets" "priorityClassName" "serviceAccountName" "nodeSelector" "tolerations" "affinity" }}
   {{- with get $.Values $field }}
   {{ $field }}: {{ toJson . }}

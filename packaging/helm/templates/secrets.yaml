@@ -37,6 +37,13 @@
     {{- $_ := set $secrets $suffix $data }}
   {{- end }}
 {{- end }}
+{{- /* Offline, lookup finds nothing, so every run would replace the keys. Online, even an empty list has a kind. */}}
+{{- if and $secrets (not (lookup "v1" "Secret" $namespace (print $name "-ca"))) (not (lookup "v1" "Secret" $namespace "")) }}
+# The chart has no access to the cluster, as with helm template or Argo CD, so it leaves out the Secrets that it would generate.
+# The pods do not start without them: set tls.secret{{ if eq .Values.mode "cluster" }} and cluster.tokenSecret{{ end }},
+# or create the Secrets once. See "Argo CD and helm template" in docs/kubernetes/helm.md.
+  {{- $secrets = dict }}
+{{- end }}
 {{- range $suffix, $data := $secrets }}
 ---
 apiVersion: v1
