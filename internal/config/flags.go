@@ -171,8 +171,11 @@ func (c *Config) continuousFlags(f *pflag.FlagSet) {
 	f.DurationVar(&b.ContinuousInterval, "continuous-backup-interval", b.ContinuousInterval, "`time` that a change may wait before it is written to the continuous backup")
 	f.DurationVar(&b.ContinuousLazyInterval, "continuous-backup-lazy-interval", b.ContinuousLazyInterval, "`time` that a low-priority change may wait before it is written to the continuous backup; changes to etcd leases, Kubernetes Events and Kubernetes Leases have low priority")
 	f.DurationVar(&b.ContinuousRetention, "continuous-backup-retention", b.ContinuousRetention, "how far back in `time` you can restore from the continuous backup")
+	f.DurationVar(&b.ContinuousMaxLag, "continuous-backup-max-lag", 0, "`time` by which the continuous backup may be late before "+
+		"writes are refused (default: 1m with --restore-if-empty if the data is in memory or an emptyDir; otherwise no limit)")
 	f.BoolVar(&b.RestoreIfEmpty, "restore-if-empty", false, "if the server has no data, restore the newest intact backup, continuous or snapshot; do not start while a newer one cannot be read")
-	f.StringVar(&b.RestoreOrigin, "restore-origin", "", "`whose` backups --restore-if-empty may restore: own for only this machine's, or any (default any)")
+	f.StringVar(&b.RestoreOrigin, "restore-origin", "", "`whose` backups --restore-if-empty may restore: own for only this machine's, "+
+		"or any; never those of a server that still runs (default own)")
 	f.StringVar(&b.MachineName, "machine-name", "", "`name` that identifies this machine in backups; it must be unique to the machine and its replacements (default: the host name, machine ID and network adapters together)")
 	f.Var((*keysValue)(&b.EncryptTo), "backup-encrypt-to", "public `keys`, in the format of the age tool, for encrypting the continuous backup and scheduled snapshots; give a comma-separated list of keys (age1…) or key files (default none)")
 	f.StringVar(&b.IdentityFile, "backup-identity-file", "", "`file` with the private keys that decrypt backups, in the format of the age tool")

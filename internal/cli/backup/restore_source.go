@@ -77,7 +77,7 @@ func (r *recovery) choose(ctx context.Context, source string, q continuous.Query
 
 // isAnonymous reports whether the server may use only its own backups, and cannot recognize them.
 func (r *recovery) isAnonymous() bool {
-	return r.Writer.IsAnonymous() && r.DataFlags.Config.Server.Backup.RestoreOrigin == service.OriginOwn
+	return r.Writer.IsAnonymous() && r.DataFlags.Config.Server.Backup.RestoreOrigin != service.OriginAny
 }
 
 func (r *recovery) errRolledBack(newest restore.Source, later []notice.Notice) error {

@@ -35,6 +35,7 @@ const (
 	Lazy           = Database + "-lazy"       // exists while clients may see writes that are not durable
 	LessorTerm     = Database + ".copy-term"  // no copy: older releases delete such names, which shows that one has run
 	BackupLocation = "last-backup-location"   // where the continuous backup last shipped the data
+	Rival          = "backup-in-use"          // the backup that this empty server would restore belongs to a running one
 	PeerProtection = "peer-protection"        // the backup and history settings that other members have had
 	Retentions     = "longer-retentions"      // the backups and the history that a single server has had, and its longer retentions
 	LastDatastore  = "last-datastore"         // the shared database that the server has used, so that it refuses to start without that data

@@ -109,6 +109,7 @@ var Table = []Entry{
 	{RestoredFrom, "internal/backup/continuous", Loose, Missing, Update, Update, Keep, Keep, Omit, Guarded},
 	{SnapshotBaseline, "internal/backup/service", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{LogBaseline, "internal/backup/service", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
+	{Rival, "internal/backup/service", Loose, Missing, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{PeerProtection, "internal/backup/protection", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Retentions, "internal/backup/protection", Loose, Reported, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Rehearsal, "internal/backup/restore", Loose, NotRead, Update, Keep, Keep, Keep, Omit, Guarded},

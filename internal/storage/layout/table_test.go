@@ -41,7 +41,7 @@ func TestLists(t *testing.T) {
 			names(func(e Entry) bool { return Protected(example(e)) }),
 			"keelson.db keelson.db-batches history snapshot-id lineage recovery raft cluster-node keelson.db.lock keelson.db-lazy " +
 				"crashes last-datastore seat recovering inherited-settings purges purged last-backup-location restored-from " +
-				"baseline-for-snapshots baseline-for-continuous-backup " +
+				"baseline-for-snapshots baseline-for-continuous-backup backup-in-use " +
 				"peer-protection longer-retentions rehearsal import-etcd.unfinished before-repair-* raft.new repair.partial",
 		},
 	} {
