@@ -31,6 +31,8 @@ var unpaced = map[string][]string{
 	},
 	"the file is part of the log": {
 		"pkg/drivers/sqlite/journal.go open",
+		"pkg/drivers/sqlite/mark.go noteMark",
+		"pkg/drivers/sqlite/mark.go writeMark",
 		"pkg/drivers/sqlite/spillfile.go createSpill",
 		"pkg/drivers/sqlite/spillfile.go loadSpill",
 		"pkg/raftlog/disk.go cutTorn",

@@ -48,6 +48,9 @@ func (in *Inspection) beginsEmpty() bool {
 // releaseDatabase lets the database of a cluster of one be used without its Raft log, if it has
 // all of that log's writes. Close calls it after a flush, while it still holds the directory's lock.
 func (l *Log) releaseDatabase() error {
+	if err := l.local.MarkComplete(context.Background()); err != nil {
+		return err
+	}
 	dir := filepath.Dir(l.node.disk.dir)
 	applied, _ := l.applied.index.now()
 	if last, _ := l.node.disk.mem.LastIndex(); applied < last || layout.Inspect(dir).Marker != layout.Solo {

@@ -181,6 +181,10 @@ func Open(ctx context.Context, opt Options) (*Log, error) {
 			opt.Logger.WithField("directory", filepath.Dir(at)).Error("the disk of the Raft log is full: this node takes no writes until there is space")
 		}
 	}
+	// A write is acknowledged before it reaches the database. On a full disk, the first append sets the mark.
+	if err := local.MarkInUse(ctx); err != nil && !isFull(err) {
+		return nil, errors.Join(err, d.close(), local.Close())
+	}
 	l, err := newLog(local, d, opt)
 	if err != nil {
 		return nil, errors.Join(err, d.close(), local.Close())

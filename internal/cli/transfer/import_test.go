@@ -113,6 +113,8 @@ func TestMovesCopy(t *testing.T) {
 	}
 	other := filepath.Join(here, "other.db")
 	testaid.Must(t, errors.Join(snapshot.CopyFile(other, original), snapshot.CopyFile(other+"-wal", original+"-wal")))
+	clitest.PrintsLine(t, clitest.ExitFailed, "keelson repair", "import", "--from", other, "--dry-run")
+	testaid.Must(t, snapshot.CopyFile(other+"-batches", original+"-batches"))
 	clitest.PrintsLine(t, clitest.ExitOK, fmt.Sprintf("%d keys", keys+1), "import", "--from", other, "--dry-run")
 	wal, err := os.ReadFile(other + "-wal")
 	testaid.Must(t, err)

@@ -235,6 +235,9 @@ func (c *checker) journal(in *sqlite.Inspector, position eventlog.Position) erro
 		c.Note("the server ran with --lazy-sync and did not stop normally: the next start recovers the unsynced writes, or else raises the revision")
 	}
 	batches, err := in.Journal(position)
+	if c.node && errors.Is(err, sqlitefile.ErrMissing) { // its Raft log takes the journal's place
+		return nil
+	}
 	if errors.Is(err, eventlog.ErrCorrupt) {
 		c.Damaged(KindJournal, layout.Journal, err)
 		return nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
@@ -14,8 +13,8 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// checkLost refuses a directory that has lost a file with acknowledged writes, before a start
-// overwrites the evidence. It leaves a node with a Raft log to package raftlog.
+// checkLost refuses a directory that has lost its database, before a start
+// creates an empty one. It leaves a node with a Raft log to package raftlog.
 func checkLost(ctx context.Context, dir string) error {
 	if _, node, err := raftlog.Identify(dir); err != nil || node {
 		return err
@@ -30,14 +29,6 @@ func checkLost(ctx context.Context, dir string) error {
 		}
 		return fmt.Errorf("%w: %s is missing, but the other files show that the directory has had data: put the database back. If it is lost, or to start empty on purpose, move everything in %s aside; then restore a backup (docs/restore.md), or start again. A cluster member must be replaced instead (docs/cluster.md)",
 			eventlog.ErrCorrupt, path, dir)
-	}
-	if !served(dir) { // a copy of the database alone has no WAL or journal either
-		return nil
-	}
-	// A power cut can leave an empty file without any loss, so that only causes a warning.
-	if file, err := missingFile(dir); err != nil && layout.Lacks(dir, file) {
-		return fmt.Errorf("%w: a start could lose the newest writes and reuse their revisions: put the file back; if it is lost, run: %s",
-			err, hints.RepairCommand(path))
 	}
 	return nil
 }

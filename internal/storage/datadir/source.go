@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -13,14 +12,12 @@ import (
 	"github.com/sirupsen/logrus"
 
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/internal/storage/sqlitefile"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
@@ -31,12 +28,6 @@ func (p Place) History() archive.Blobs { return archive.InDirectory(string(p)) }
 // Source implements driver.Offline.
 func (p Place) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.Source, error) {
 	dir := string(p)
-	if _, err := missingFile(dir); err != nil {
-		// Opening the directory would remove the evidence, and the server would not notice.
-		path := filepath.Join(dir, layout.Database)
-		opt.Logger.Warnf("%v: the newest writes may be lost, and their revisions would be used again. Before a server uses this data or a copy of it, repair the source, and then replace the copy with a new one. To repair, run: %s", err, hints.RepairCommand(path))
-		return databaseCopy(path).Source(ctx, opt)
-	}
 	log, err := open(ctx, dir, opt.Logger)
 	if errors.Is(err, sqlite.ErrLocked) {
 		return nil, fmt.Errorf("%w: stop that process, or read the running server by its address", err)
@@ -59,28 +50,6 @@ func (p Place) Source(ctx context.Context, opt driver.SourceOptions) (snapshot.S
 		return nil, errors.Join(err, src.Close())
 	}
 	return src, nil
-}
-
-// missingFile returns the file's name and a sqlitefile.ErrMissing if a single server's directory
-// has lost its WAL or its journal. It leaves all other errors to open.
-func missingFile(dir string) (string, error) {
-	if _, node, err := raftlog.Identify(dir); err != nil || node {
-		return "", nil // open reports it
-	}
-	in, err := sqlite.Inspect(dir)
-	if err != nil {
-		return "", nil // open reports it
-	}
-	defer in.Close()
-	name := layout.Database + "-wal"
-	if err = in.CheckWAL(); err == nil {
-		name = layout.Journal
-		_, err = in.Journal(math.MaxInt64)
-	}
-	if !errors.Is(err, sqlitefile.ErrMissing) {
-		return "", nil
-	}
-	return name, err
 }
 
 func open(ctx context.Context, dir string, logger *logrus.Entry) (*sqlite.Log, error) {
@@ -115,7 +84,8 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	if err == nil {
 		to, err = in.LeadsTo(at)
 	}
-	const without = "to use the database without these writes, copy " + layout.Database + " and " + layout.Database + "-wal into a directory of their own"
+	const without = "to use the database without these writes, copy " + layout.Database + " and " + layout.Database + "-wal into a directory of their own" +
+		", and run keelson repair on it"
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)

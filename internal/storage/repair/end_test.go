@@ -35,8 +35,7 @@ func TestHiddenNewestRow(t *testing.T) {
 func TestCopyOfSourceWithMissingFile(t *testing.T) {
 	dir, target := killed(t, 10), t.TempDir()
 	testaid.Must(t, os.Remove(filepath.Join(dir, journal)))
-	warning := succeeds(t, "import", "--from", dir, "--to", target)
-	contains(t, warning, "replace the copy")
-	succeeds(t, advised(t, warning)...)
-	contains(t, succeeds(t, "import", "--from", dir, "--to", target, "--force"), "revision 1000000009, compacted 1000000009, 8 keys")
+	args := []string{"import", "--from", dir, "--to", target}
+	succeeds(t, advised(t, fails(t, args...))...)
+	contains(t, succeeds(t, args...), "revision 1000000009, compacted 1000000009, 8 keys")
 }

@@ -32,3 +32,23 @@ func TestRefusedWithoutJournal(t *testing.T) {
 		serves(t, dir, kept, true)
 	}
 }
+
+// TestDatabaseAlone: no command takes a copy of a running server's database file for complete, even if it looks empty.
+func TestDatabaseAlone(t *testing.T) {
+	running, dir := t.TempDir(), t.TempDir()
+	log := openLog(t, running)
+	testaid.Must(t, log.SetClusterID(t.Context(), clusterID))
+	testaid.Must(t, log.Append(t.Context(), batch(1)))
+	write(t, dir, db, read(t, clone(t, running), db))
+	testaid.Must(t, log.Close())
+
+	contains(t, fails(t, "import", "--from", filepath.Join(dir, db), "--to", t.TempDir()), "keelson repair")
+	contains(t, fails(t, "check", "--data-dir", dir), "keelson repair")
+	backup := embed.BackupConfig{Schedule: "@daily", Dir: t.TempDir(), RestoreIfEmpty: true}
+	_, _, err := start(t, embed.Config{DataDir: dir, Backup: backup})
+	if err == nil {
+		t.Fatal("the server starts")
+	}
+	contains(t, succeeds(t, advised(t, err.Error())...), "new revision: 1000000001,")
+	serves(t, dir, 0, true)
+}

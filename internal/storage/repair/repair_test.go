@@ -136,12 +136,7 @@ func TestSoundData(t *testing.T) {
 func TestMissingFile(t *testing.T) {
 	dir := killed(t, 10)
 	testaid.Must(t, os.Remove(filepath.Join(dir, journal)))
-	advised(t, succeeds(t, "import", "--from", dir, "--to", t.TempDir()))
-	s, logged, err := start(t, embed.Config{DataDir: dir})
-	testaid.Must(t, err)
-	command := advised(t, logged)
-	contains(t, fails(t, command...), "stop that process first")
-	testaid.Must(t, s.Close())
+	command := advised(t, refusal(t, dir))
 	contains(t, succeeds(t, command...), "new revision: 1000000009,")
 	serves(t, dir, 8, true)
 }

@@ -14,7 +14,7 @@ const (
 	// SectorSize is the unit that a disk writes atomically.
 	SectorSize = 512
 
-	// JournaledVersion is added to the schema version while the journal is in use.
+	// JournaledVersion is added to the schema version while other files may have writes that the database file lacks.
 	JournaledVersion = 100
 
 	// LazyVersion is added to it while clients may see writes that are not durable. Releases
@@ -36,8 +36,7 @@ const (
 	AtApplicationID = 68
 )
 
-// ErrMissing means that a file with acknowledged writes is gone. The driver still opens the
-// database, because a copy of the database alone looks the same.
+// ErrMissing means that a file with acknowledged writes is gone.
 var ErrMissing = errors.New("the file is missing")
 
 // PageFormat returns the page size of a database, and how many bytes of each page are reserved.

@@ -20,6 +20,7 @@ const insertRecord = "INSERT INTO log (seq, revision, batch, header, key, value)
 type writer struct {
 	waiting    atomic.Int32  // Appends that wait for the token
 	lastCommit atomic.Int64  // the time, in Unix nanoseconds
+	marked     atomic.Bool   // the file has the mark; only the holder of the token changes this
 	token      chan struct{} // holds the one token; waiters get it in the order in which they asked
 
 	*conn
@@ -73,6 +74,9 @@ func (l *Log) AppendAll(ctx context.Context, batches ...*eventlog.Batch) error {
 	defer l.release()
 
 	if err := l.head.check(batches); err != nil {
+		return err
+	}
+	if err := l.mark(); err != nil {
 		return err
 	}
 	if err := l.retryOnFull(addedBytes(batches), func() error { return l.appendAll(batches) }); err != nil {

@@ -333,9 +333,6 @@ func (l *Log) checkpointIdle() error {
 		return err
 	}
 	defer l.release()
-	if err := l.endJournal(); err != nil {
-		return err
-	}
 	return l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)")
 }
 

@@ -293,6 +293,9 @@ func childFull(dir string, size uint64) error {
 	if err != nil {
 		return err
 	}
+	if err := log.MarkInUse(ctx); err != nil { // the sparse journal is longer than size
+		return err
+	}
 	signal.Ignore(unix.SIGXFSZ)
 	limit := unix.Rlimit{Cur: size, Max: size}
 	if err := unix.Setrlimit(unix.RLIMIT_FSIZE, &limit); err != nil {

@@ -152,6 +152,7 @@ func (c *Copy) look() error {
 // All calls fn with runs of pages: the number of the first page, and their content. If a
 // page has changed meanwhile, it comes again.
 func (c *Copy) All(ctx context.Context, fn func(first int64, content []byte) error) error {
+	fn = withoutMark(fn)
 	if err := c.file(ctx, fn); err != nil {
 		return err
 	}
@@ -295,7 +296,7 @@ func (c *Copy) Rest(ctx context.Context, fn func(first int64, content []byte) er
 		if _, err := io.ReadFull(aside, content); err != nil {
 			return 0, err
 		}
-		if err := eachRun(pages, content, fn); err != nil {
+		if err := eachRun(pages, content, withoutMark(fn)); err != nil {
 			return 0, err
 		}
 	}

@@ -39,7 +39,8 @@
 //
 // Small batches can be durable in a journal first (Journal), and
 // come to the database many at a time; see package writebehind. Open appends what only the
-// journal has.
+// journal has. From the first write until Close, the database file has a mark, and Open refuses it
+// without its journal (mark.go).
 //
 // A write that finds no space does not end the log. It fails before the fsync, and the
 // transaction is rolled back. It is then repeated with a part of the reserve (package

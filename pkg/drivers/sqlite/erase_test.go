@@ -96,7 +96,8 @@ func TestDefragmentErases(t *testing.T) {
 			repairing := filepath.Join(dir, layout.Repair)
 			succeeds(t, os.Mkdir(repairing, 0o700))
 			succeeds(t, os.WriteFile(l.path+partSuffix, []byte(secret), 0o600))
-			succeeds(t, os.WriteFile(l.path+journalSuffix, []byte(secret), 0o600))
+			_, err := l.journal.file.WriteAt([]byte(secret), pageSize)
+			succeeds(t, err)
 
 			writing, stop := context.WithCancel(t.Context())
 			var writer sync.WaitGroup
@@ -107,7 +108,7 @@ func TestDefragmentErases(t *testing.T) {
 					}
 				}
 			})
-			err := l.Defragment(t.Context(), eventlog.Erase)
+			err = l.Defragment(t.Context(), eventlog.Erase)
 			stop()
 			writer.Wait()
 			succeeds(t, err)

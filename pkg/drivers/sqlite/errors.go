@@ -31,19 +31,15 @@ var (
 // errHeader: the file is keelson's, but its header is damaged.
 var errHeader = fmt.Errorf("%w: the header of the file is damaged", eventlog.ErrCorrupt)
 
-// advise adds what to do to an error about the WAL or the journal. A missing file only
-// causes a warning, and not even that for a copy.
+// advise adds what to do to an error about the WAL or the journal.
 func (l *Log) advise(err error, copied bool) error {
-	switch {
-	case errors.Is(err, sqlitefile.ErrMissing):
-		if !copied {
-			l.logger.Warnf("%v: the newest writes may be lost, and their revisions will be used again. If clients have seen them, stop keelson and run: %s", err, hints.BumpCommand(l.path))
-		}
-		return nil
+	switch err = asDamage(err); {
 	case !errors.Is(err, eventlog.ErrCorrupt):
 		return err
 	case copied: // l.path is temporary
 		return advice.Hint(err, hints.RepairCopy)
+	case errors.Is(err, sqlitefile.ErrMissing):
+		return advice.Hint(err, "; put the file back; if it is lost, run: %s", hints.RepairCommand(l.path))
 	}
 	return advice.Hint(err, "; %s", hints.RepairAdvice(l.path))
 }

@@ -9,6 +9,7 @@ import (
 
 // FailAppend makes the next commit fail. If persisted is set, the commit is done first.
 func (l *Log) FailAppend(persisted bool) {
+	_ = l.MarkInUse(context.Background()) // or its commit would be the next one; the append reports a failure
 	l.writer.onCommit = func(commit func() error) error {
 		if persisted {
 			if err := commit(); err != nil {

@@ -477,6 +477,9 @@ var aftermaths = []struct {
 			return err
 		}
 		defer next.disk.Remove()
+		if err := addJournal(next.dir); err != nil {
+			return err
+		}
 		return next.goOnUntilCut(dir, random)
 	}},
 }
@@ -514,10 +517,18 @@ func cut(ops []faultvfs.Op, m model, dir string, random *rand.Rand) error {
 	replay := faultvfs.NewReplay(ops)
 	for replay.Next() {
 	}
-	if err := replay.PowerCut(dir, random); err != nil {
+	if err := errors.Join(replay.PowerCut(dir, random), addJournal(dir)); err != nil {
 		return err
 	}
 	return likeDamage(verify(dir, m), dir, &replay.State)
+}
+
+// addJournal supplies the journal, which bypasses SQLite and so the fake disk. It is durable before the mark is set.
+func addJournal(dir string) error {
+	if !layout.Lacks(dir, layout.Journal) {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(dir, layout.Journal), sqlitefile.JournalHeader(1, 1), 0o600)
 }
 
 // likeDamage handles an Open that refused the WAL in dir because a single byte of a frame

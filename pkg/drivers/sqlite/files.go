@@ -20,7 +20,7 @@ import (
 // that is detected, writes go to an unlinked file and are lost.
 const fileCheckInterval = 2 * time.Second
 
-// fileSet holds the log's paths and open files. Only the field files changes after Open.
+// fileSet holds the log's paths and open files. Only the fields files and header change after Open.
 type fileSet struct {
 	path  string
 	lock  *fileLock
@@ -32,6 +32,9 @@ type fileSet struct {
 	// probe is the database file, for probeDisk. It stays open: closing any descriptor of
 	// this file would release all of SQLite's locks on it (POSIX).
 	probe *os.File
+
+	// header is the same file, for writeMark, and stays open for the same reason. It belongs to the holder of writer's token.
+	header *os.File
 }
 
 // checkWritable returns the file system's error for a file that cannot be written. SQLite

@@ -135,11 +135,14 @@ func TestImportCutOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := l.Close(); err != nil {
+		journal, err := os.ReadFile(filepath.Join(dir, layout.Journal))
+		if err := errors.Join(err, l.Close()); err != nil {
 			t.Fatal(err)
 		}
 		// These are the files that a killed process leaves.
-		for name, data := range map[string][]byte{layout.Database: database, layout.Database + "-wal": wal, layout.BackupID: []byte("0123456789abcdef\n")} {
+		for name, data := range map[string][]byte{
+			layout.Database: database, layout.Database + "-wal": wal, layout.Journal: journal, layout.BackupID: []byte("0123456789abcdef\n"),
+		} {
 			if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -257,7 +257,7 @@ func TestOpenBesideForeignReader(t *testing.T) {
 	}
 }
 
-// TestBackup: a copy that sqlite3 makes of a running log is a log.
+// TestBackup: a copy that sqlite3 makes of a running log with VACUUM INTO can be read.
 func TestBackup(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, t.TempDir())
@@ -273,7 +273,8 @@ func TestBackup(t *testing.T) {
 	}
 	appendPuts(t, l, 1, 10) // too late for the copy
 
-	backup := mustOpen(t, dir)
+	backup, err := Open(t.Context(), Options{Dir: dir, Copied: true})
+	succeeds(t, err)
 	defer backup.Close()
 	head, err := backup.Load(context.Background(), func(*eventlog.Record) error { return nil })
 	if err != nil || head.Position != 1 || head.Seq != 10 {
@@ -516,6 +517,7 @@ func TestPagesTakenAlong(t *testing.T) {
 	if err := <-others; err != nil {
 		t.Fatal(err)
 	}
+	l.writerDo(t, func() { l.writer.onCommit = nil }) // Close commits
 	n := 0
 	if _, err := l.Load(ctx, func(*eventlog.Record) error { n++; return nil }); err != nil || n != 3 {
 		t.Fatalf("%d records, %v", n, err)

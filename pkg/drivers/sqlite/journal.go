@@ -30,15 +30,13 @@ import (
 // are, nor where the newest entry is: Open reads all pages and takes the batches that
 // follow the head of the database.
 //
-// The journal is in use from the first such batch until nothing was written
-// for a while:
+// The journal is in use while the database has the mark (mark.go):
 //
-//	beginJournal  writes a new salt into the header; then the database notes, in its
-//	              schema version, that the journal may have more (setJournaled)
+//	beginJournal  writes a new salt into the header, before the mark is set
 //	Journal       writes an entry for each batch
-//	endJournal    removes that note, and then the salt; Close also removes the file
+//	endJournal    in Close: removes the mark, and then the salt; Close then removes the file
 //	takeJournal   in Open after a crash: appends what only the journal has to the
-//	              database, and then removes that note, and the file
+//	              database, and then removes the mark, and the file
 //
 // Each use has another random salt, so that neither an older entry nor a value that looks
 // like one can be taken for a new one.
@@ -67,10 +65,10 @@ type journal struct {
 	mu   sync.Mutex
 	file *os.File // mu; nil before the first use
 	salt uint64   // mu; that in the header; 0: not in use, and the database has everything
-	none bool     // mu; the file cannot be written
 	ring          // mu
 
 	allocated int64 // mu; no entry has been written at or after this page
+	optional  bool  // set by Open: the mark does not refer to a journal
 }
 
 // ring allocates the pages of a file to entries. Page 0 is the header.
@@ -102,10 +100,11 @@ func (l *Log) Journal(ctx context.Context, batch *eventlog.Batch) ([]byte, error
 	data := entry[entryHeader:]
 	entry = append(entry, make([]byte, wholePages(int64(len(entry)))-int64(len(entry)))...)
 
-	j := &l.journal
-	if err := l.lockJournal(ctx); err != nil {
+	if err := l.MarkInUse(ctx); err != nil {
 		return nil, err
 	}
+	j := &l.journal
+	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err := errors.Join(l.check(), ctx.Err()); err != nil {
 		return nil, err
@@ -174,34 +173,20 @@ func (j *ring) room(n, stored int64) int64 {
 	return j.next
 }
 
-// lockJournal locks journal.mu, and begins to use the journal unless it is in use.
-func (l *Log) lockJournal(ctx context.Context) error {
-	j := &l.journal
-	if j.mu.Lock(); j.salt != 0 || j.none {
-		return nil
-	}
-	j.mu.Unlock()
-	if err := l.acquire(ctx); err != nil {
-		return err
-	}
-	defer l.release()
-	j.mu.Lock() // before the token is released: then endJournal cannot come between
-	if err := l.beginJournal(); err != nil {
-		j.mu.Unlock()
-		return err
-	}
-	return nil
-}
-
-// beginJournal begins a new use of the journal, if it can. The database has everything.
-// The caller holds writer's token and journal.mu.
+// beginJournal begins to use the journal, unless it is in use. The caller holds writer's token.
 func (l *Log) beginJournal() error {
 	j := &l.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.salt != 0 {
+		return nil
+	}
 	var err error
 	if j.file == nil {
-		if err = j.open(l.path + journalSuffix); err == nil {
-			err = l.trackFiles(journalSuffix)
-		}
+		err = j.open(l.path + journalSuffix)
+	}
+	if err == nil {
+		err = l.trackFiles(journalSuffix)
 	}
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
@@ -212,19 +197,13 @@ func (l *Log) beginJournal() error {
 	if err == nil {
 		err = j.writeHeader(salt)
 	}
-	if space.IsFull(err) {
-		return nil
+	if err == nil {
+		err = durable.Sync(filepath.Dir(l.path))
 	}
-	if err != nil {
-		j.none = true
-		l.logger.WithError(err).Warn("the journal cannot be written: each write takes longer without it")
-		return nil
+	if err == nil {
+		j.salt, j.pending = salt, nil
 	}
-	if err := l.retryOnFull(0, func() error { return l.setJournaled(true) }); err != nil {
-		return err
-	}
-	j.salt, j.pending = salt, nil
-	return nil
+	return fileError("begin the journal", err)
 }
 
 // writeHeader makes a header with this salt durable. The caller holds mu.
@@ -241,10 +220,8 @@ func (j *journal) open(path string) (err error) {
 	if total, _, err := durable.Space(filepath.Dir(path)); err == nil { // else the size is unknown
 		j.pages = max(min(total, largeDisk)*journalPages/largeDisk, journalPages/smallShare)
 	}
-	if j.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
-		return err
-	}
-	return durable.Sync(filepath.Dir(path))
+	j.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	return err
 }
 
 // endJournal says that the database has everything, if it has. The caller holds writer's
@@ -256,23 +233,11 @@ func (l *Log) endJournal() error {
 	if j.salt == 0 || !j.drained(l.head.position.Load()) {
 		return nil
 	}
-	if err := l.setJournaled(false); err != nil {
+	if err := l.unmark(); err != nil {
 		return err
 	}
 	j.salt = 0
 	return j.writeHeader(0)
-}
-
-// setJournaled notes in the database whether the journal may have more. The caller holds
-// writer's token.
-func (l *Log) setJournaled(journaled bool) error {
-	if err := l.begin(); err != nil {
-		return l.fail(err)
-	}
-	if err := l.writeVersion(journaled, l.spill.noted); err != nil {
-		return l.rollback(err)
-	}
-	return l.commit()
 }
 
 // takeJournal appends what only the journal has to the database, and removes the journal.
@@ -285,6 +250,9 @@ func (l *Log) takeJournal(copied bool) error {
 	l.spill.noted = sqlitefile.IsLazy(version)
 	path := l.path + journalSuffix
 	j, err := readJournal(path, version, l.head.position.Load())
+	if l.journal.optional && errors.Is(err, sqlitefile.ErrMissing) {
+		return nil // the mark stays
+	}
 	if err := l.advise(err, copied); err != nil {
 		return err
 	}
@@ -309,7 +277,7 @@ func (l *Log) takeJournal(copied bool) error {
 	if j.Corrected {
 		l.logger.Warn("corrected one byte in the newest entry of the journal, and lost nothing; the cause is a power cut or a failing disk")
 	}
-	if err := l.setJournaled(false); err != nil {
+	if err := l.unmark(); err != nil {
 		return err
 	}
 	if err := l.checkpointAll("PRAGMA wal_checkpoint(TRUNCATE)"); err != nil {
@@ -339,7 +307,8 @@ func readJournal(path string, version, after int64) (j sqlitefile.Journal, err e
 	case !expected:
 		return sqlitefile.Journal{}, nil
 	case !j.InUse:
-		return j, fmt.Errorf("%s: %w, or the database was copied while keelson wrote to it", path, sqlitefile.ErrMissing)
+		return j, fmt.Errorf("%s: %w: the database is from a server that was running or had crashed, and may lack its newest writes",
+			path, sqlitefile.ErrMissing)
 	case j.Damage != "":
 		return j, fmt.Errorf("%w: %s: %s", eventlog.ErrCorrupt, path, j.Damage)
 	}

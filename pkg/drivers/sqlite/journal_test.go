@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -27,41 +26,6 @@ func journalPut(t *testing.T, l *Log, position int64, stored bool) {
 	if stored {
 		if err := l.Append(t.Context(), b); err != nil {
 			t.Fatalf("Append: %v", err)
-		}
-	}
-}
-
-// TestJournalBesideIdle: the journal of a log that was idle may end when the next batch
-// comes. That batch is then in the next use of the journal.
-func TestJournalBesideIdle(t *testing.T) {
-	l := mustOpen(t, t.TempDir())
-	defer l.Close()
-	for position := range int64(30) {
-		ended := make(chan error, 1)
-		l.writer.onCommit = func(commit func() error) error { // it says that the journal is in use
-			l.writer.onCommit = nil
-			go func() {
-				err := l.acquire(t.Context())
-				if err == nil {
-					err = l.endJournal()
-					l.release()
-				}
-				ended <- err
-			}()
-			time.Sleep(time.Millisecond) // so that it waits for the token
-			return commit()
-		}
-		journalPut(t, l, position+1, false)
-		if err := <-ended; err != nil {
-			t.Fatal(err)
-		}
-		j, err := readJournal(l.path+journalSuffix, journaledVersion, position)
-		batches := j.Batches
-		if err != nil || len(batches) != 1 {
-			t.Fatalf("after batch %d the journal has %d, %v", position+1, len(batches), err)
-		}
-		if err := errors.Join(l.AppendAll(t.Context(), batches...), l.endJournal()); err != nil {
-			t.Fatal(err)
 		}
 	}
 }
@@ -137,7 +101,8 @@ func TestJournalOfNewer(t *testing.T) {
 		if err := errors.Join(l.Close(), os.Rename(saved, filepath.Join(dir, layout.Database))); err != nil {
 			t.Fatal(err)
 		}
-		l = mustOpen(t, dir)
+		l, err := Open(t.Context(), Options{Dir: dir, Copied: true})
+		succeeds(t, err)
 		if got := l.head.position.Load(); got != 1 {
 			t.Errorf("killed %t: the copy is at position %d, want 1", killed, got)
 		}

@@ -196,11 +196,16 @@ func TestLazyStallAndPowerCut(t *testing.T) {
 				disk := faultvfs.New(dir)
 				defer disk.Remove()
 				var syncs []int
-				disk.BeforeSync(func() { syncs = append(syncs, disk.Len()) })
+				var journals [][]byte
+				disk.BeforeSync(func() {
+					journal, _ := os.ReadFile(filepath.Join(dir, layout.Journal)) // the recovery removes it
+					syncs, journals = append(syncs, disk.Len()), append(journals, journal)
+				})
 				if err := o.keptBy(t.Context(), dir, true); err != nil {
 					return likeDamage(err, dir, state)
 				}
-				o.ops = disk.Ops()[:syncs[random.IntN(len(syncs))]]
+				at := random.IntN(len(syncs))
+				o.ops, o.journal = disk.Ops()[:syncs[at]], journals[at]
 				if state, err = o.leave(again, o.spill, random); err != nil {
 					return err
 				}

@@ -65,13 +65,17 @@ var migrations = []func(*conn) error{
 	},
 }
 
-// journaledVersion is added to the schema version while the journal may have batches that
-// the database lacks. So a release without a journal refuses the database, instead of
+// journaledVersion is added to the schema version while other files may have batches that the
+// database file lacks (mark.go). So a release without a journal refuses the database, instead of
 // missing them.
 const journaledVersion = 100
 
-// writeVersion sets the schema version, with its notes of the journal and the spill.
+// writeVersion sets the schema version, with the mark and the note of the spill.
 func (l *Log) writeVersion(journaled, spilled bool) error {
+	return l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", versionOf(journaled, spilled)))
+}
+
+func versionOf(journaled, spilled bool) int {
 	version := len(migrations)
 	if journaled {
 		version += journaledVersion
@@ -79,7 +83,7 @@ func (l *Log) writeVersion(journaled, spilled bool) error {
 	if spilled {
 		version += sqlitefile.LazyVersion
 	}
-	return l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", version))
+	return version
 }
 
 // statements returns a migration that only runs SQL.

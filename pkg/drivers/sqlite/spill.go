@@ -54,6 +54,9 @@ func (l *Log) BeginSpill(ctx context.Context) error {
 		return err
 	}
 	defer l.release()
+	if err := l.mark(); err != nil {
+		return err
+	}
 	file, salt, err := l.createSpill()
 	if err != nil {
 		return err

@@ -51,8 +51,8 @@ type Options struct {
 	// Space has a reserve for a full disk. If it is nil, there is no reserve.
 	Space *space.Watch
 
-	// Copied says that the database may have been copied while a server used it, so that
-	// its journal is not expected to be there.
+	// Copied says that the files are a temporary copy, which is only read. It may be the
+	// result of VACUUM INTO, which needs no journal.
 	Copied bool
 
 	// Offline says that no client will be served, so that Open need not raise the revision if a
@@ -220,6 +220,7 @@ func (l *Log) open(copied bool) error {
 		return err
 	}
 	l.pages = sqlitefile.NewLookup(l.probe)
+	l.journal.optional = l.sync != SynchronousFull || copied && isVacuumCopy(l.probe)
 	if l.writer.conn, err = openConn(l.path,
 		"PRAGMA busy_timeout=5000", // another program, such as an SQL shell, may hold a lock
 		"PRAGMA journal_mode=WAL",
@@ -293,6 +294,9 @@ func (l *Log) openWAL(copied bool) error {
 	index, err := sqlitefile.ReadIndex(l.path)
 	if err == nil {
 		err = sqlitefile.CheckWAL(l.path, index)
+	}
+	if errors.Is(err, sqlitefile.ErrMissing) && !absent(l.path+"-wal") {
+		err = nil // a power cut can leave an empty WAL without any loss, so the receipt decides
 	}
 	if err == nil {
 		err = checkStaleWAL(l.path)
@@ -413,8 +417,10 @@ func (l *Log) closeConns() error {
 	if (l.journal.file != nil || l.receipts.journal != nil) && l.journal.salt == 0 && !walGone && absent(l.path+"-wal") {
 		errs = append(errs, remove(l.path+journalSuffix))
 	}
-	if l.probe != nil {
-		errs = append(errs, l.probe.Close())
+	for _, f := range []*os.File{l.probe, l.header} {
+		if f != nil {
+			errs = append(errs, f.Close())
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -31,9 +31,11 @@ func (in *Inspector) checkStale() error {
 		return nil
 	}
 	file, err := openMode("ro&immutable=1", in.path, "PRAGMA cell_size_check=1")
-	var alone int64
+	var alone, version int64
 	if err == nil {
-		alone, err = newestVerified(file)
+		if version, err = file.int("PRAGMA user_version"); err == nil {
+			alone, err = newestVerified(file)
+		}
 		err = errors.Join(err, file.close())
 	}
 	if err != nil {
@@ -47,7 +49,7 @@ func (in *Inspector) checkStale() error {
 	if err == nil && in.lacksRows(alone, with) {
 		return fmt.Errorf("%w: %s-wal does not continue the database, which is from before a checkpoint", eventlog.ErrCorrupt, in.path)
 	}
-	return nil
+	return checkReplaced(in.path, version)
 }
 
 // lacksRows reports whether rows between two seqs are missing although no compaction has deleted them.

@@ -55,7 +55,11 @@ func (im image) open(t testing.TB, wal []byte) (int64, error) {
 	return openImage(dir)
 }
 
+// openImage adds a journal without a receipt, so that only the WAL can show its damage.
 func openImage(dir string) (int64, error) {
+	if err := os.WriteFile(filepath.Join(dir, layout.Journal), sqlitefile.JournalHeader(1, 1), 0o600); err != nil {
+		return 0, err
+	}
 	logger := logrus.New()
 	logger.SetOutput(&bytes.Buffer{})
 	l, err := Open(context.Background(), Options{Dir: dir, Logger: logrus.NewEntry(logger)})
