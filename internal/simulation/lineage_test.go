@@ -250,7 +250,7 @@ func (a *actor) etcdRestore() {
 		for _, m := range append(others, first) {
 			m.wipe("/var/lib/keelson")
 		}
-		first.mustRun("snapshot", "restore", file, "--data-dir="+first.dataDir())
+		first.mustRun("snapshot", "restore", file, "--data-dir="+first.dataDir(), "--bump-revision=0")
 	})
 }
 

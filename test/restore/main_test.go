@@ -91,7 +91,7 @@ func fill(t *testing.T, c *clientv3.Client) history {
 	}
 	leases, err := c.Leases(ctx)
 	must(err)
-	key := func() string { return fmt.Sprintf("/registry/things/%d", random.IntN(60)) }
+	key := func() string { return fmt.Sprintf("/things/%d", random.IntN(60)) }
 	value := func() string { return strings.Repeat(string(rune('a'+random.IntN(26))), random.IntN(200)) }
 	h := history{client: c}
 	for i := range 400 {
@@ -102,12 +102,12 @@ func fill(t *testing.T, c *clientv3.Client) history {
 			_, err = c.Put(ctx, key(), value(), clientv3.WithLease(leases.Leases[random.IntN(5)].ID))
 		case 2:
 			a, b := key(), key()+"/more"
-			_, err = c.Txn(ctx).Then(clientv3.OpPut(a, value()), clientv3.OpPut(b, value()), clientv3.OpDelete("/registry/things/5", clientv3.WithPrefix())).Commit()
+			_, err = c.Txn(ctx).Then(clientv3.OpPut(a, value()), clientv3.OpPut(b, value()), clientv3.OpDelete("/things/5", clientv3.WithPrefix())).Commit()
 			if errors.Is(err, rpctypes.ErrDuplicateKey) {
 				err = nil
 			}
 		case 3:
-			_, err = c.Delete(ctx, fmt.Sprintf("/registry/things/%d", random.IntN(6)), clientv3.WithPrefix())
+			_, err = c.Delete(ctx, fmt.Sprintf("/things/%d", random.IntN(6)), clientv3.WithPrefix())
 		default:
 			_, err = c.Put(ctx, key(), value())
 		}

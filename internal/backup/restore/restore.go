@@ -48,7 +48,8 @@ type Job struct {
 
 	Replaced    int64 // the highest revision that the datastore has had; 0 if unknown
 	Bump        int64 // the operator's addition to the revision
-	Exact       bool  // as with etcdutl: a snapshot's revision rises only by Bump, and each node decides alone
+	BumpChosen  bool  // the operator has set Bump, perhaps to 0
+	Exact       bool  // as with etcdutl: each node decides alone, and Bump is exact; unless chosen, it is 0 except for Kubernetes' data
 	NewRevision int64 // that the first node of a cluster has got
 
 	Result Result

@@ -15,7 +15,7 @@ import (
 // ErrUnreserved: neither a note in the backup nor the operator's own bump keeps the revisions unique.
 var ErrUnreserved = errors.New("the restore of a cluster must be recorded in the backup, so that no later one repeats its revisions")
 
-// ErrBehind means that a node has had a revision above Job.NewRevision.
+// ErrBehind means that a node has had a revision above the one that all nodes of its cluster get.
 const ErrBehind advice.Code = "new-revision-too-low"
 
 // revisions are the facts that decide the revision of restored data.
@@ -28,6 +28,7 @@ type revisions struct {
 	bump      int64 // the operator's addition
 	agreed    int64 // by the nodes of a cluster
 	exact     bool  // the result must not depend on this node's past
+	apart     bool  // the nodes of a cluster must get the same result from the snapshot alone
 }
 
 func (r revisions) seen() int64 { return max(r.source, r.snapshots, r.replaced) }
@@ -36,6 +37,9 @@ func (r revisions) seen() int64 { return max(r.source, r.snapshots, r.replaced) 
 func (r revisions) next() (int64, error) {
 	bumped, err := bump.Add(r.source, r.bump)
 	raised := max(bumped, r.byLog, max(r.source, r.snapshots)+r.byClock)
+	if r.apart {
+		r.agreed, err = bump.Add(r.source, bump.ForCluster(0))
+	}
 	switch {
 	case r.exact:
 		return max(bumped, r.byLog), err
@@ -52,10 +56,17 @@ func (r revisions) next() (int64, error) {
 // raise sets the revision of the result. For a cluster, it returns the note that reserves it in the backup.
 func (j *Job) raise(ctx context.Context, from Source) (reserved *continuous.ClusterRestore, err error) {
 	r := revisions{source: from.State().Revision, replaced: j.Replaced, bump: j.Bump, agreed: j.NewRevision, exact: j.Exact}
-	if highest, _ := j.Known.Inventory.Newest(); !j.Exact {
+	state, isLog := from.Source.(*continuous.Source)
+	if j.Exact && !j.BumpChosen && !isLog {
+		isKubernetes, err := IsKubernetes(ctx, from)
+		if err != nil {
+			return nil, err
+		}
+		r.exact, r.apart = !isKubernetes, isKubernetes && j.SeveralNodes()
+	}
+	if highest, _ := j.Known.Inventory.Newest(); !r.exact {
 		r.snapshots = highest.Revision
 	}
-	state, isLog := from.Source.(*continuous.Source)
 	switch {
 	case isLog && j.SeveralNodes():
 		r.byLog, reserved, err = j.reserve(ctx, state)

@@ -19,6 +19,8 @@ func TestNextRevision(t *testing.T) {
 		"with a bump":             {revisions{source: 5, bump: 10, exact: true}, 15},
 		"a bump includes the log": {revisions{source: 5, bump: 500, byLog: 200, exact: true}, 505},
 		"too large a bump":        {revisions{source: 5, bump: 1 << 62, exact: true}, 0},
+		"nodes that are apart":    {revisions{source: 5, byClock: 100, replaced: 300, apart: true}, 5 + 1000*bump.Restore},
+		"one was restored before": {revisions{source: 5, replaced: 6 + 1000*bump.Restore, apart: true}, 0},
 		"a second node":           {revisions{source: 5, byClock: 100, agreed: 90}, 90},
 		"that is further":         {revisions{source: 5, replaced: 91, agreed: 90}, 0},
 	} {

@@ -52,14 +52,14 @@ Select the target as for the server: with --data-dir, --datastore, --config-file
 server's variables. Existing data is replaced only with --force, which first saves it as
 before-restore-REVISION.db. A data directory that a server uses is never replaced.
 
-The restored data has the keys, revisions, versions, leases and compact revision of the
-snapshot. Leases restart with their full TTL. Some clients, such as those of a
-kube-apiserver, may have seen later revisions; they would miss new events with the same
-revisions. Use --bump-revision and --mark-compacted to make them list again.`
+The restored data has the keys, versions and leases of the snapshot. Leases restart with
+their full TTL. If the data is Kubernetes', restore raises the revision and marks it as
+compacted, so that kube-apiserver and its clients list everything again. All nodes of a
+cluster get the same revision. --bump-revision=0 keeps the snapshot's revisions, which is
+the default for other data, as in etcdutl.`
 
-const restoreExamples = `  # Into a new data directory; clients of kube-apiserver list again
-  keelson snapshot restore backup.db --data-dir=/var/lib/keelson \
-    --bump-revision=1000000000 --mark-compacted
+const restoreExamples = `  # Into a new data directory
+  keelson snapshot restore backup.db --data-dir=/var/lib/keelson
 
   # From the files of a stopped etcd
   keelson snapshot restore /var/lib/etcd --skip-hash-check \

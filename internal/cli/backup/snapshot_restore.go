@@ -79,7 +79,8 @@ func newRestore(environ []string) *cobra.Command {
 	f.BoolVar(&r.DryRun, "dry-run", false, "read and check everything, print the totals, and write nothing; the exit code is 1 if the restore would be refused now; a database's privileges and missing tables are not checked")
 	f.BoolVar(&r.skipHashCheck, "skip-hash-check", false, "accept a file without a trailing checksum, such as the db file in etcd's data directory, and check its structure instead; a checksum that is present must match")
 	f.BoolVar(&r.WithoutAuth, "without-auth", false, "leave out users and roles: anyone who can reach the server has full access")
-	f.Uint64Var(&r.bumpRevision, "bump-revision", 0, "raise the revision by this `number`, so that clients that have seen later revisions list again; needs --mark-compacted")
+	f.Uint64Var(&r.bumpRevision, "bump-revision", 0, "raise the revision by exactly this `number`, which needs --mark-compacted; "+
+		"0 keeps a snapshot's revision (default: raise it if the data is Kubernetes')")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "compact everything before the raised revision; needs --bump-revision")
 	r.selection.addFlags(cmd)
 	f.AddFlag(r.data.Flags.Lookup(cli.IdentityFlag))
@@ -98,7 +99,7 @@ var clusterFlagNames = []string{"initial-cluster", "initial-cluster-token", "ini
 // parse completes the job and the query from the flags.
 func (r *restoreCommand) parse(cmd *cobra.Command, to cli.Location) (err error) {
 	server, typed := &r.data.Config.Server, r.data.Flags.Changed
-	r.To, r.Bump = to.Data, int64(r.bumpRevision)
+	r.To, r.Bump, r.BumpChosen = to.Data, int64(r.bumpRevision), cmd.Flags().Changed("bump-revision")
 	r.Config = driver.Config{Host: cli.HostOf(cmd.Context()), Name: server.Name, Logger: cli.QuietLogger(cmd)}
 	switch {
 	case r.markCompacted != (r.bumpRevision > 0):
@@ -213,6 +214,9 @@ func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src rest
 	case errors.Is(err, restore.ErrUnreserved):
 		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
 			"or restore every node with --bump-revision=%d --mark-compacted", err, bump.ByClock())
+	case errors.Is(err, restore.ErrBehind):
+		return fmt.Errorf("nothing was changed: %w, as after an earlier restore: restore every node with --force --bump-revision=%d --mark-compacted",
+			err, r.Replaced+bump.ByClock())
 	case errors.Is(err, restore.ErrUnfinished):
 		return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
 	case errors.Is(err, snapshot.ErrInvalid):

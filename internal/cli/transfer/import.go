@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,8 +18,10 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/purge/ledger"
+	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -28,6 +31,9 @@ import (
 
 const importHelp = `Import copies data into keelson's datastore. Revisions stay the same, so clients can
 continue with the resource versions that they know. It imports everything, or changes nothing.
+
+If Kubernetes' data goes back in time, because the source is a scheduled snapshot or is
+older than the data that --force replaces, import raises the revision as a restore does.
 
 From:
   /var/lib/rancher/k3s    the directory of a stopped k3s, or kine's SQLite file;
@@ -74,6 +80,8 @@ func newImport(environ []string) *cobra.Command {
 	}
 	cmd.Flags().SortFlags = false
 	flags := addCopyFlags(cmd, "replace existing data; in a shared database, even while servers use it")
+	cmd.Flags().Uint64("bump-revision", 0, "raise the revision by this `number` and mark it as compacted; "+
+		"0 keeps it (default: raise it if Kubernetes' data goes back in time)")
 	access := cli.AddAccessFlags(cmd, false)
 	cmd.RunE = flags.runE(environ, access, func(ctx context.Context, from, to cli.Location) (err error) {
 		to = importDestination(to)
@@ -102,7 +110,14 @@ func newImport(environ []string) *cobra.Command {
 		if flags.force {
 			old = copying.InspectReplaced(ctx, cmd, to)
 			copying.WarnIfMember(cmd, to.Directory())
-			copying.WarnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision, "which no snapshot contains")
+		}
+		by, err := importBump(ctx, cmd, from, src, old)
+		if err != nil {
+			return err
+		}
+		sink = datalog.NewSink(target, datalog.Options{BumpRevision: by})
+		if flags.force {
+			copying.WarnOfLosses(ctx, cmd, to, old.Revision, src.State().Revision+by, "which no snapshot contains")
 		}
 		if flags.dryRun {
 			return cmp.Or(dryRun(ctx, cmd, from, src, sink.DryRun()), copying.WouldRefuse(refused))
@@ -124,6 +139,25 @@ func newImport(environ []string) *cobra.Command {
 		return importPurges(ctx, cmd, restore.FromFile(src, from.Address, lineage.Catalog{}), to)
 	})
 	return cmd
+}
+
+// importBump returns how far the import raises the revision, and reports that.
+func importBump(ctx context.Context, cmd *cobra.Command, from cli.Location, src snapshot.Source, old copying.Replaced) (int64, error) {
+	if chosen, _ := cmd.Flags().GetUint64("bump-revision"); cmd.Flags().Changed("bump-revision") { // the flag exists
+		return int64(min(chosen, math.MaxInt64)), nil // the sink refuses too large a number
+	}
+	revision := src.State().Revision
+	_, isBackup := inventory.ParseFile(from.Address)
+	mayBeAhead := old.Revision > revision || old.Obstacle != ""
+	if !isBackup && !mayBeAhead {
+		return 0, nil
+	}
+	if isKubernetes, err := restore.IsKubernetes(ctx, src); !isKubernetes {
+		return 0, err
+	}
+	by := max(bump.ByClock(), old.Revision+bump.Restore-revision)
+	cli.Notef(cmd, "Kubernetes may have seen later data, so the import raises the revision to %d, and clients list everything again", revision+by)
+	return by, nil
 }
 
 // importName returns a name that records where the data comes from, as after a restore. Without one, it would be a stranger
