@@ -95,7 +95,8 @@ func TestTenantWarnings(t *testing.T) {
 	grantRead(t, root, "next", "/shop0", "\x00")
 	grantRead(t, root, "viewer", "/shop/", "/shop0")
 	grantRead(t, root, "wider", "/s", "/t")
-	r.run("tenant delete shop --force $ROOT", "tenant create shop $ROOT", "tenant restore shop $FILE $ROOT")
+	r.run("tenant delete shop --force $ROOT", "tenant create shop $ROOT", "tenant create shop --force $ROOT")
+	r.run("tenant restore shop $FILE $ROOT")
 }
 
 // TestTenantRestoreOverQuota: the version that a restore replaces still counts.

@@ -18,7 +18,7 @@ import (
 type CreateOptions struct {
 	Prefix string // a missing slash at the end is added; the default is the present one, or /NAME/
 	Quota  *int64 // nil keeps the quota; 0 removes it
-	Force  bool   // the tenant may take over existing keys
+	Force  bool   // the tenant may take over existing keys, and the name of a deleted tenant's user
 }
 
 // Create creates a tenant with one user of the same name, or updates its quota.
@@ -44,6 +44,9 @@ func (s Server) Create(ctx context.Context, name string, opt CreateOptions) (*Te
 		}
 		if clean := strings.TrimSuffix(path.Clean(opt.Prefix), "/") + "/"; clean != opt.Prefix {
 			return nil, fmt.Errorf("with the prefix %s, kube-apiserver would store its keys under %s: use a prefix without empty or dot segments", opt.Prefix, clean)
+		}
+		if err := s.checkNameUnused(ctx, name, opt.Force); err != nil {
+			return nil, err
 		}
 		t, err = l.claim(ctx, name, opt.Prefix, []string{name}, opt.Force)
 	case err == nil && opt.Prefix != "" && opt.Prefix != t.Prefix:
@@ -171,6 +174,9 @@ func (s Server) Remove(ctx context.Context, name string, force bool) (int64, err
 		return 0, err
 	}
 	if err := l.keepEmpty(ctx, t, force || t.State() == deleting); err != nil {
+		return 0, err
+	}
+	if err := l.retireNames(ctx, t); err != nil {
 		return 0, err
 	}
 	return l.remove(ctx, t)

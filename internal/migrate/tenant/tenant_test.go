@@ -63,7 +63,11 @@ func TestPredecessor(t *testing.T) {
 	h, ctx := newHost(t), t.Context()
 	old := must(h.add("a").Put(ctx, "/a/k", "secret")).Header.Revision
 	must(h.Remove(ctx, "a", true))
-	checkHidden(t, h.add("a", "k=own"), old)
+	refused(t, errOf(h.Create(ctx, "a", CreateOptions{})), "certificates")
+	successor := h.login("a")
+	must(h.Create(ctx, "a", CreateOptions{Force: true}))
+	must(successor.Put(ctx, "/a/k", "own"))
+	checkHidden(t, successor, old)
 
 	// The same holds if the new tenant takes over a key.
 	must(h.Remove(ctx, "a", true))
