@@ -69,11 +69,13 @@ func (a *actor) rotate(s leakedSecret) {
 
 func (a *actor) purge(s leakedSecret) {
 	out, ok := oneOf(a.random, a.with(wanted)...).run("purge", "secret/"+s.name, "-n", "shop", "--yes")
-	if !ok && !a.deleteCopies(out) {
+	if !ok && !a.deleteCopies(out) && !clearsByItself.MatchString(out) {
 		a.fail(ruleAdvice, "keelson purge fails: %s", out)
 	}
 	a.purged = append(a.purged, s)
 }
+
+var clearsByItself = regexp.MustCompile(`The values expire with the backups|It erases them when it returns`)
 
 var unpurgedCopy = regexp.MustCompile(`On \S+, (\S+/before-\S+) may still have purged values`)
 
@@ -126,8 +128,8 @@ func (w *world) followRevived(f finding) bool {
 		w.putSecret(match[1], "bmV3")
 	}
 	_, command, _ := strings.Cut(f.Next, "run: keelson ")
-	_, ok := f.on.run(append(strings.Fields(command), "--yes")...)
-	return ok
+	out, ok := f.on.run(append(strings.Fields(command), "--yes")...)
+	return ok || clearsByItself.MatchString(out)
 }
 
 // servedBy returns a command that prints the leaked value, or "".

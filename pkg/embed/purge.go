@@ -2,14 +2,18 @@ package embed
 
 import (
 	"context"
+	"path/filepath"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
+	"github.com/keelson-io/keelson/internal/migrate/takeover"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/purge/purger"
 )
 
 func (b *backend) newPurgeServer() *purger.Server {
 	s := &purger.Server{
 		Log: b.log, Place: b.set.place, DataDir: b.set.DataDir, History: b.history, Backups: b.set.backups,
-		Serving: b.servingPurger, MemberID: b.memberID,
+		Serving: b.servingPurger, MemberID: b.memberID, AddPredecessors: b.set.addPredecessors,
 	}
 	if b.node != nil { // a nil pointer would not make a nil interface
 		s.Node = b.node
@@ -23,4 +27,20 @@ func (b *backend) servingPurger(ctx context.Context) (*purger.Purger, error) {
 		return nil, err
 	}
 	return g.purger, nil
+}
+
+// addPredecessors implements purger.Server.AddPredecessors.
+func (s *settings) addPredecessors(ctx context.Context, left copies.Left, purges purge.List) {
+	for _, dir := range []string{s.DataDir, s.etcdDefaultDir} {
+		if absolute, err := filepath.Abs(dir); dir != "" && err == nil {
+			left.AddForeign(ctx, absolute, "member.before-keelson*", purges)
+		}
+	}
+	left.AddMigrated(ctx, s.Host.Path(""), purges)
+	if s.Kine == nil {
+		return
+	}
+	if kine, err := takeover.Parse(s.Kine.Endpoint, takeover.Options(s.Kine.Database)); err == nil { // the start has parsed it
+		kine.AddRemains(ctx, left, purges)
+	}
 }

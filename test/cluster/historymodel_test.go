@@ -158,7 +158,7 @@ func (m *historyModel) purge() {
 	name := fmt.Sprint("k", m.rnd.IntN(8))
 	m.write(name, "leaked")
 	m.compacted = m.write(name, "rotated")
-	m.keelson("purge", "cm/"+name, "-n", "shop", "--yes", "--endpoints", m.anyServer().endpoint)
+	m.site.purge("cm/"+name, "-n", "shop", "--yes", "--endpoints", m.anyServer().endpoint)
 	for i, w := range m.writes[:len(m.writes)-1] {
 		m.writes[i].purged = w.purged || w.key == modelPrefix+name && w.value != ""
 	}
@@ -425,7 +425,7 @@ func TestPurgeSurvivesFailover(t *testing.T) {
 	}
 	m.loseWrites(func() {
 		m.write("db", "lost")
-		run("purge", "--yes")
+		m.site.purge("cm/db", "-n", "shop", "--yes", "--endpoints", m.servers[0].endpoint)
 	})
 	harness.Eventually(t, "the purge applies again", func() bool { return strings.Contains(run("log"), "1 version purged") })
 	m.awaitStatus(m.servers[1], "current again in "+modelPrefix+"db", true)

@@ -133,6 +133,17 @@ func (s *site) keelson(args ...string) string {
 	return s.run(harness.KeelsonBinary(s.t), args...)
 }
 
+// purge accepts that the values remain in backups, and on nodes that are down.
+func (s *site) purge(args ...string) {
+	s.t.Helper()
+	out, err := exec.Command(harness.KeelsonBinary(s.t), append([]string{"purge"}, args...)...).CombinedOutput()
+	text := strings.Join(strings.Fields(string(out)), " ")
+	passing := strings.Count(text, "expire with the backups") + strings.Count(text, "erases them when it returns")
+	if err != nil && (passing == 0 || passing < strings.Count(text, "may still have purged values")) {
+		s.t.Fatalf("purge %v: %v\n%s", args, err, out)
+	}
+}
+
 // awaitStatus waits until the status that x reports has a text, or lacks it.
 func (s *site) awaitStatus(x *siteServer, text string, has bool) {
 	s.t.Helper()

@@ -64,7 +64,7 @@ func (o *operated) leak() (purge func()) {
 }
 
 func (o *operated) purgeSecret(name string, leaked int64) {
-	o.keelson("purge", "secret/"+name, "-n", "shop", "--yes", "--endpoints", o.anyServer().endpoint)
+	o.site.purge("secret/"+name, "-n", "shop", "--yes", "--endpoints", o.anyServer().endpoint)
 	o.leaks[name] = leaked
 }
 
@@ -81,7 +81,7 @@ func (o *operated) reviveLeak() {
 	o.jumpTo(l)
 	_, advised, _ := strings.Cut(o.expectAlarm("purge-revived", o.servers...), "run: keelson ")
 	o.writeSecret("revived", "bmV3")
-	o.keelson(append(strings.Fields(advised), "--yes", "--endpoints", o.anyServer().endpoint)...)
+	o.site.purge(append(strings.Fields(advised)[1:], "--yes", "--endpoints", o.anyServer().endpoint)...)
 }
 
 func (o *operated) crash() {
@@ -163,7 +163,7 @@ func (o *operated) restoreAsEtcd() {
 	o.removeData()
 	first := o.servers[0]
 	database := first.settings[slices.Index(first.settings, "--datastore")+1]
-	o.keelson("snapshot", "restore", file, "--data-dir", first.data, "--force", "--datastore", database)
+	o.keelson("snapshot", "restore", file, "--data-dir", first.data, "--force", "--datastore", database, "--bump-revision=0")
 	o.start(o.servers...)
 	o.continueFrom(l)
 }

@@ -146,7 +146,7 @@ func TestPurgeInCluster(t *testing.T) {
 		t.Fatalf("before the purge, the values are only in:\n%s", found)
 	}
 	c.serve("the kill", old, up)
-	says(t, 0, "purge /secret --yes --from="+up.Endpoint, down.name+" is not serving", "Purged on the other servers.")
+	says(t, 1, "purge /secret --yes --from="+up.Endpoint, down.name+" is not serving", "the purge is incomplete")
 	l.gone(t, up.Server)
 
 	down.Restart()

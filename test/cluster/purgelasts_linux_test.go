@@ -48,7 +48,7 @@ func TestPurgeOutlivesItsKey(t *testing.T) {
 			putValue(t, away.client, "/secret", "rotated")
 			s.stop(away)
 			s.revision(x)
-			s.keelson("purge", "/secret", "--yes", "--endpoints", x.endpoint)
+			s.purge("/secret", "--yes", "--endpoints", x.endpoint)
 			s.awaitStatus(x, "may still have purged", kind == threeNodes)
 			deleted, err := x.client.Delete(t.Context(), "", clientv3.WithFromKey())
 			testaid.Must(t, err)
@@ -116,7 +116,7 @@ func TestPurgeSurvivesRollback(t *testing.T) {
 			restart(checkout, "")
 			s.awaitStatus(x, "current again in /secret", true)
 			putValue(t, x.client, "/secret", "rotated")
-			s.keelson("purge", "/secret", "--yes", "--endpoints", x.endpoint)
+			s.purge("/secret", "--yes", "--endpoints", x.endpoint)
 			s.awaitStatus(x, "current again", false)
 		})
 	}

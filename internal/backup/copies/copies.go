@@ -4,6 +4,8 @@
 // copies that are older than it, and brings its keys to their current state there (filter.go).
 // Newer copies stay as they are: the purge may have arrived with another store's backup. They are only
 // searched for purged values (search.go).
+//
+// All other places that keelson has filled are only named: the files of etcd and kine (foreign.go), and the backups (backups.go).
 package copies
 
 import (
@@ -27,7 +29,6 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/purge"
-	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/snapshot/etcdfile"
 	"github.com/keelson-io/keelson/internal/storage/datadir"
@@ -48,34 +49,29 @@ type LookUp func(ctx context.Context, key string) (Served, error)
 type Remains struct {
 	Reason string
 	Of     purge.List // the purges of these values; empty if it may be any
+	Advice string     // how to remove the values, unless that is to delete the copy
 }
 
 // Purge rewrites the copies in dir, and returns those that may still have purged values. before has the purges of the last call.
-func Purge(ctx context.Context, dir string, purges, before purge.List, lookUp LookUp) (left map[string]Remains) {
+func Purge(ctx context.Context, dir string, purges, before purge.List, lookUp LookUp) Left {
+	left := make(Left)
 	if dir == "" {
-		return nil
+		return left
 	}
 	if absolute, err := filepath.Abs(dir); err == nil {
 		dir = absolute
 	}
-	left = make(map[string]Remains)
 	restore.RemoveUnfinished(dir)
 	kept, _ := restore.Kept(dir)
 	for _, path := range kept {
 		if keys, err := purgeCopy(ctx, path, purges, before, lookUp); err != nil {
 			unaffected := func(p purge.Purge) bool { return !slices.ContainsFunc(keys, p.Ranges.Has) }
-			left[path] = Remains{err.Error(), slices.DeleteFunc(slices.Clone(purges), unaffected)}
+			left[path] = Remains{Reason: err.Error(), Of: slices.DeleteFunc(slices.Clone(purges), unaffected)}
 		}
 	}
-	repairs, err := durable.Match(dir, layout.BeforeRepair+"*")
-	if err != nil { // Kept has then found nothing either
-		left[dir] = Remains{Reason: "it cannot be searched for copies: " + err.Error()}
-	}
-	for _, path := range repairs {
-		if info, err := os.Stat(path); err != nil || info.ModTime().Before(purges.LastRequested().Time) {
-			left[path] = Remains{Reason: "it has the damaged files from before a repair"}
-		}
-	}
+	left.AddOlder(dir, layout.BeforeRepair+"*", "it has the damaged files from before a repair", purges)
+	left.AddOlder(dir, layout.Repair, "an interrupted repair has left it", purges)
+	left.AddOlder(dir, layout.BeforeRejoin, "it has this node's database from before it joined again", purges)
 	return left
 }
 
@@ -110,13 +106,16 @@ func purgeCopy(ctx context.Context, path string, all, before purge.List, lookUp 
 	wasDone := slices.ContainsFunc(slices.Concat(all, before), func(p purge.Purge) bool { return p.Time.Equal(date) })
 	if !wasDone && len(purges) < len(all) {
 		rewritten := purges.Ranges()
-		_ = scan(ctx, path, func(r *eventlog.Record) error { // replaced data is often damaged, and pending has judged it by its revision
+		err := scan(ctx, path, func(r *eventlog.Record) error {
 			found, err := hasPurgedValue(ctx, r, all, lookUp)
 			if found && !rewritten.Has(string(r.Key)) {
 				keys = append(keys, string(r.Key))
 			}
 			return err
 		})
+		if err != nil {
+			return nil, fmt.Errorf("it cannot be read: %w", err)
+		}
 	}
 	if len(keys) > 0 {
 		remains = fmt.Errorf("it was set aside after the purge, but has a purged version of %s", keys[0])
@@ -177,7 +176,7 @@ func rewriteDirectory(ctx context.Context, path string, f *filter) error {
 	if err != nil {
 		return err
 	}
-	src, err := datadir.Place(path).Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: path}, Logger: quiet})
+	src, err := openDirectory(ctx, path)
 	if err != nil {
 		return err
 	}

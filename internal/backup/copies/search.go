@@ -24,9 +24,15 @@ func scanSnapshot(ctx context.Context, path string, fn func(*eventlog.Record) er
 	return src.Records(ctx, fn)
 }
 
+// openDirectory leaves out a compaction that the copy's history has not kept yet, or its versions would be in neither.
+func openDirectory(ctx context.Context, path string) (snapshot.Source, error) {
+	opt := driver.SourceOptions{Aside: snapshot.Aside{Beside: path}, Logger: quiet, History: archive.InDirectory(path)}
+	return datadir.Place(path).Source(ctx, opt)
+}
+
 // scanDirectory includes the retained history.
 func scanDirectory(ctx context.Context, path string, fn func(*eventlog.Record) error) error {
-	src, err := datadir.Place(path).Source(ctx, driver.SourceOptions{Aside: snapshot.Aside{Beside: path}, Logger: quiet})
+	src, err := openDirectory(ctx, path)
 	if err != nil {
 		return err
 	}

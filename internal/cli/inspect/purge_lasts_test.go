@@ -47,7 +47,7 @@ func TestPurgeMasksBackups(t *testing.T) {
 	snapshotOf(t, backups, 3)
 	s.Remove(secretKey)
 	s.Remove("/registry/secrets/shop/other")
-	prints(t, clitest.ExitOK, "purge secret/db --yes"+from)
+	purges(t, "purge secret/db --yes"+from)
 	written := func() (times []time.Time) {
 		records, _ := filepath.Glob(backups + "/.*.purge-*")
 		for _, name := range append(records, filepath.Join(w.Dir, "data", layout.Purges)) {
@@ -99,7 +99,7 @@ func TestPurgeBesideBackups(t *testing.T) {
 	testaid.Must(t, os.CopyFS(image, os.DirFS(data)))
 	start()
 	putSecret(s, "shop/db", "bmV3")
-	prints(t, clitest.ExitOK, "purge secret/db -n shop --yes --from="+w.Endpoint)
+	purges(t, "purge secret/db -n shop --yes --from="+w.Endpoint)
 	lose()
 	records, _ := filepath.Glob(backups + "/.*.purge-*")
 	if text, _ := os.ReadFile(cmp.Or(records...)); len(records) != 1 || !bytes.HasPrefix(text, []byte(agekey.Magic)) {
@@ -108,7 +108,7 @@ func TestPurgeBesideBackups(t *testing.T) {
 
 	testaid.Must(t, os.Rename(image, data))
 	start()
-	prints(t, clitest.ExitOK, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
+	purges(t, "purge /other --ignore-not-found --yes --from="+w.Endpoint)
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "lacks a purge", "--backup-identity-file")
 	w.Stop(syscall.SIGTERM)
 	start(private)
@@ -137,7 +137,7 @@ func TestPurgeWithReusedRevisions(t *testing.T) {
 	}
 	prints(t, clitest.ExitOK, "purge secret/db --yes"+from)
 	w.Stop(syscall.SIGTERM)
-	prints(t, clitest.ExitOK, "snapshot restore --force "+earlier+" --data-dir="+data)
+	prints(t, clitest.ExitOK, "snapshot restore --force --bump-revision=0 "+earlier+" --data-dir="+data)
 	w.Restart(t, "--history-retention=1h")
 	clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey, "~erasing")
 	if found := filesWithLeak(t, data); found != "" {
@@ -265,7 +265,7 @@ func TestPurgeFindsSnapshot(t *testing.T) {
 			scheduled := snapshotOf(t, backups, 2)
 			testaid.Must(t, os.Link(scheduled, saved))
 			putSecret(s, "shop/db", "bmV3")
-			prints(t, clitest.ExitOK, command)
+			purges(t, command)
 			w.Stop(syscall.SIGTERM)
 			testaid.Must(t, os.RemoveAll(data))
 
@@ -283,7 +283,7 @@ func TestPurgeFindsSnapshot(t *testing.T) {
 				w.Restart(t, append(flags, "--history-retention=0")...)
 				clitest.Settles(t, clitest.ExitFailed, w.Status, "have returned in "+secretKey)
 			}
-			prints(t, clitest.ExitOK, command+" --keep-current")
+			purges(t, command+" --keep-current")
 			clitest.Settles(t, clitest.ExitOK, w.Status)
 		})
 	}
@@ -296,7 +296,7 @@ func TestPurgeIsSavedAtStop(t *testing.T) {
 	testaid.Must(t, os.WriteFile(backups, nil, 0o600))
 	w, s := withHistory(t, "--snapshot-schedule=@yearly", "--snapshot-dir="+backups)
 	putSecret(s, "shop/db", leaked)
-	prints(t, clitest.ExitOK, "purge secret/db --yes -n shop --from="+w.Endpoint, "cannot save the record")
+	prints(t, clitest.ExitFailed, "purge secret/db --yes -n shop --from="+w.Endpoint, "cannot save the record", "cannot be read")
 	w.Signal(syscall.SIGSTOP)
 	testaid.Must(t, os.Remove(backups))
 	testaid.Must(t, os.Mkdir(backups, 0o700))

@@ -70,7 +70,7 @@ func TestPurge(t *testing.T) {
 	prints(t, clitest.ExitOK, "get secret/db --show-secrets --revision=5"+from, leaked)
 
 	for range 2 {
-		prints(t, clitest.ExitOK, "purge secret db gone --yes"+from, "Purged.")
+		purges(t, "purge secret db gone --yes"+from)
 	}
 	prints(t, clitest.ExitOK, "log secrets"+from, "1 version purged", "the version before it was purged", "deleted")
 	prints(t, clitest.ExitFailed, "get secret/db --show-secrets --revision=5"+from, "were purged", "~"+leaked)
@@ -80,7 +80,7 @@ func TestPurge(t *testing.T) {
 	prints(t, clitest.ExitOK, "get secret/db -A -o yaml --show-secrets --revision=7"+from, leaked)
 	prints(t, clitest.ExitUsage, "purge secret/db -A --yes"+from, "either -n or -A")
 	prints(t, clitest.ExitUsage, "purge secret/db --namespace= --yes --from="+w.Endpoint, "--namespace is empty")
-	prints(t, clitest.ExitOK, "purge secret/db -A --yes --from="+w.Endpoint, "secret/db -n other: 1 past version")
+	purges(t, "purge secret/db -A --yes --from="+w.Endpoint, "secret/db -n other: 1 past version")
 	prints(t, clitest.ExitFailed, "get secret/db -A -o yaml --show-secrets --revision=7"+from, "~"+leaked)
 
 	// The version that was current stays once it is past.
@@ -205,7 +205,7 @@ func TestPurgeSurvivesRestore(t *testing.T) {
 			nodetest.AwaitShipped(t, log, 5)
 			restore := strings.NewReplacer("SNAPSHOT", s.Save(t.TempDir(), 5, 1), "LOG", log).Replace(restore)
 			putSecret(s, "shop/db", "bmV3")
-			prints(t, clitest.ExitOK, "purge secret/db --yes"+from)
+			prints(t, clitest.ExitFailed, "purge secret/db --yes"+from, "the continuous backup in "+log+" may still")
 			w.Stop(syscall.SIGTERM)
 			for range 2 {
 				prints(t, clitest.ExitOK, restore+" --data-dir="+data, "a purge of /registry/secrets/shop/db", "purge them again")

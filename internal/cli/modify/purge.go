@@ -31,7 +31,8 @@ leaked. The current versions stay, so change or delete the objects first.
 
 It compacts the store, and erases the values from the history, the data files and the
 copies that restores have set aside. A node that is down does so when it returns.
-Backups are not rewritten: purge names them. A purge cannot be undone.`
+If backups or other files that keelson has made or set aside still have the values,
+purge names them, and exits with 1. A purge cannot be undone.`
 
 const purgeExamples = `  keelson purge secret/db -n shop --dry-run
   keelson purge secret/db -n shop
@@ -186,14 +187,10 @@ func (p *purger) await(ctx context.Context, ask func(context.Context) (*health.R
 		for _, r := range slices.Concat(remains, report.UnsavedPurges()) {
 			cli.Warnf(p.cmd, "%s", escape(r.Note()))
 		}
-		switch {
-		case state == health.PurgeBlocked:
-			return errors.New("the purge is incomplete; keelson status warns until the values are gone")
-		case len(remains) > 0:
-			cli.Printf(p.cmd, "Purged on the other servers.")
-		default:
-			cli.Printf(p.cmd, "Purged.")
+		if len(remains) > 0 {
+			return errors.New("the purge is incomplete: the values can remain in the places above")
 		}
+		cli.Printf(p.cmd, "Purged.")
 		return nil
 	}
 	return ctx.Err()

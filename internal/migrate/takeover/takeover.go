@@ -44,9 +44,11 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
@@ -85,6 +87,9 @@ type Endpoint interface {
 	// HandBack makes kine's table the current data, and returns a line for the user. After
 	// an error or a crash it may be called again.
 	HandBack(ctx context.Context, log *logrus.Entry, opt Export) (string, error)
+
+	// AddRemains adds the data that takeovers and exports have set aside, if it may have purged values. It changes nothing.
+	AddRemains(ctx context.Context, left copies.Left, purges purge.List)
 
 	// unfenced reports whether kine can use its table. It changes nothing.
 	unfenced(ctx context.Context) (bool, error)

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"io"
 	neturl "net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/history/pack"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/snapshot/datalog"
 	"github.com/keelson-io/keelson/internal/snapshot/kine"
@@ -115,6 +119,48 @@ func (s subject) kineHas(want string, orNothing bool) {
 	}
 	if got := s.list(src, err); got != want {
 		s.t.Fatalf("kine has %q, want %q", got, want)
+	}
+}
+
+// TestRemainsOfKine: a purge names kine's data if it has the keys, and the advice leaves keelson able to start.
+func TestRemainsOfKine(t *testing.T) {
+	tier.Gate(t)
+	for name, url := range map[string]func(*testing.T) string{
+		"sqlite":   func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "state[1].db") },
+		"postgres": func(t *testing.T) string { return pgtest.ForTest(t, "fsync=off").URL("kine") },
+		"mysql":    func(t *testing.T) string { return "mysql://" + mytest.ForTest(t).DSN("kine") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := subject{t, url(t)}
+			testaid.Must(t, s.handBack(Export{Source: keys{"/of-kine"}}))
+			s.keelsonHas("/of-kine")
+			remains := func(key string) copies.Left {
+				left := make(copies.Left)
+				testaid.Must(t, s.with(func(e Endpoint) error {
+					e.AddRemains(t.Context(), left, purge.List{{Ranges: pack.Ranges{{From: key, End: key + "\x00"}}}})
+					return nil
+				}))
+				return left
+			}
+			left := remains("/of-kine")
+			if other := remains("/later"); len(left) != 1 || len(other) != 0 {
+				t.Fatalf("kine's key remains in %v, and a later one in %v", left, other)
+			}
+			testaid.Must(t, s.with(func(e Endpoint) error {
+				if f, ok := e.(*file); ok {
+					return os.Remove(f.path + keptSuffix)
+				}
+				c, err := e.(shared).server.connect(t.Context(), false)
+				testaid.Must(t, err)
+				return errors.Join(c.change(t.Context(), "TRUNCATE TABLE kine"), c.db.Close())
+			}))
+			s.keelsonHas("/of-kine")
+			if left := remains("/of-kine"); len(left) != 0 {
+				t.Errorf("after the advice: %v", left)
+			}
+			testaid.Must(t, s.handBack(Export{}))
+			s.kineHas("/of-kine", false)
+		})
 	}
 }
 

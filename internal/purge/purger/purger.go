@@ -227,13 +227,7 @@ func (p *Purger) findRevived(ctx context.Context, purges purge.List) error {
 // carryOut removes purged values from this server's files, and notes the copies of the data that may still have some.
 func (p *Purger) carryOut(ctx context.Context, purges purge.List) error {
 	err := p.erase(ctx, purges)
-	p.state.Copies, p.state.Blocks = make(map[string]string), make(map[string][]int64)
-	for path, remains := range copies.Purge(ctx, p.copiesDir(), purges, p.done, p.lookUp) {
-		p.state.Copies[path] = remains.Reason
-		for _, of := range remains.Of {
-			p.state.Blocks[path] = append(p.state.Blocks[path], of.Recorded)
-		}
-	}
+	p.searchCopies(ctx, purges)
 	return err
 }
 
@@ -323,6 +317,6 @@ func (p *Purger) Describe() *health.Purge {
 	state := *p.report.Load()
 	state.Erased = p.noteErased(nil)
 	state.Copies = maps.Clone(state.Copies)
-	maps.DeleteFunc(state.Copies, func(path, _ string) bool { return layout.Lacks(filepath.Split(path)) })
+	maps.DeleteFunc(state.Copies, func(path, _ string) bool { return filepath.IsAbs(path) && layout.Lacks(filepath.Split(path)) })
 	return &state
 }

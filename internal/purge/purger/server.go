@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
 	"github.com/keelson-io/keelson/internal/backup/service"
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/purge"
@@ -34,6 +35,9 @@ type Server struct {
 	DataDir string           // holds the copies of replaced data if Place has no directory; may be empty
 	History *archive.Archive // nil if this server keeps none
 	Backups *service.Service
+
+	// AddPredecessors adds the data of etcd or kine that keelson has set aside, if it may have purged values.
+	AddPredecessors func(context.Context, copies.Left, purge.List)
 
 	// Serving returns the purger of the generation that serves, and waits while one is being loaded.
 	Serving func(context.Context) (*Purger, error)
