@@ -79,8 +79,8 @@ func (l Left) AddMigrated(ctx context.Context, root string, purges purge.List) {
 	if err != nil {
 		l[path] = Remains{
 			Reason: "it records a migration, whose old datastore the server cannot read",
-			Advice: "Delete the files *.before-keelson in or beside the path that its field Old names, such as /var/lib/etcd/member.before-keelson, " +
-				"and then delete " + path + ". That gives up keelson migrate --back.",
+			Advice: "Delete the files *.before-keelson in or beside the path that its field Old names, " +
+				"such as /var/lib/etcd/member.before-keelson. Then delete " + path + ". That gives up keelson migrate --back.",
 		}
 		return
 	}

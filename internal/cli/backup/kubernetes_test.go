@@ -48,7 +48,8 @@ func TestNodesGetSameRevision(t *testing.T) {
 	t.Parallel()
 	file, dir := snapshotWith(t, "/registry/pods/a/b", "{}"), t.TempDir()
 	restore := func(name string) string {
-		return fmt.Sprintf("snapshot restore %s --force --data-dir=%s/%s --name=%[3]s --initial-cluster=a=unix:///a,b=unix:///b", file, dir, name)
+		const cluster = " --initial-cluster=a=unix:///a,b=unix:///b"
+		return fmt.Sprintf("snapshot restore %s --force --data-dir=%s/%s --name=%[3]s", file, dir, name) + cluster
 	}
 	a := raisedBy(t, restore("a"))
 	if b, again := raisedBy(t, restore("b")), raisedBy(t, restore("a")); a < bump.Restore || b != a || again != a {

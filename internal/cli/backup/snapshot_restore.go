@@ -215,8 +215,8 @@ func (r *restoreCommand) write(ctx context.Context, cmd *cobra.Command, src rest
 		return fmt.Errorf("nothing was changed: %w; allow writing to the backup, set --snapshot-s3-sse if the bucket requires it, "+
 			"or restore every node with --bump-revision=%d --mark-compacted", err, bump.ByClock())
 	case errors.Is(err, restore.ErrBehind):
-		return fmt.Errorf("nothing was changed: %w, as after an earlier restore: restore every node with --force --bump-revision=%d --mark-compacted",
-			err, r.Replaced+bump.ByClock())
+		return fmt.Errorf("nothing was changed: %w, as after an earlier restore: "+
+			"restore every node with --force --bump-revision=%d --mark-compacted", err, r.Replaced+bump.ByClock())
 	case errors.Is(err, restore.ErrUnfinished):
 		return fmt.Errorf("the data is restored, but that is not recorded in the backup; run the restore again with --force: %w", err)
 	case errors.Is(err, snapshot.ErrInvalid):

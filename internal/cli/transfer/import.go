@@ -156,7 +156,7 @@ func importBump(ctx context.Context, cmd *cobra.Command, from cli.Location, src 
 		return 0, err
 	}
 	by := max(bump.ByClock(), old.Revision+bump.Restore-revision)
-	cli.Notef(cmd, "Kubernetes may have seen later data, so the import raises the revision to %d, and clients list everything again", revision+by)
+	cli.Notef(cmd, "Kubernetes may have seen later data, so the import raises the revision to %d, and clients list again", revision+by)
 	return by, nil
 }
 

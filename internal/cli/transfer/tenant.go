@@ -67,7 +67,8 @@ func newTenant(environ []string) *cobra.Command {
 		cmd.AddCommand(c.cmd)
 		return c
 	}
-	create := add("create NAME", "Create a tenant with its user, role and prefix, or change its quota", "take over existing keys under the prefix, or a deleted tenant's name", (*tenantCommand).create).cmd.Flags()
+	create := add("create NAME", "Create a tenant with its user, role and prefix, or change its quota",
+		"take over existing keys under the prefix, or a deleted tenant's name", (*tenantCommand).create).cmd.Flags()
 	create.String("prefix", "", "the tenant's key `prefix`, as in kube-apiserver's --etcd-prefix (default /NAME/)")
 	create.Int64("quota-bytes", 0, "`bytes` that the tenant may store, history included; 0 means the server's --quota-user-bytes")
 	list := add("list", "List the tenants", "", (*tenantCommand).list)

@@ -84,8 +84,8 @@ func complete(dir string, at eventlog.Position, logger *logrus.Entry) error {
 	if err == nil {
 		to, err = in.LeadsTo(at)
 	}
-	const without = "to use the database without these writes, copy " + layout.Database + " and " + layout.Database + "-wal into a directory of their own" +
-		", and run keelson repair on it"
+	const without = "to use the database without these writes, copy " + layout.Database + " and " + layout.Database + "-wal " +
+		"into a directory of their own, and run keelson repair on it"
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s is the data directory of a cluster node, and its last writes are only in its Raft log, which cannot be read; %s: %w", dir, without, err)

@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -28,10 +29,13 @@ func TestTakeJournal(t *testing.T) {
 	}
 	s := begin()
 	defer s.disk.Remove()
+	journals := make(map[int][]byte) // the disk does not see this file; by the number of operations so far
+	s.disk.BeforeSync(func() { journals[s.disk.Len()], _ = os.ReadFile(filepath.Join(s.dir, layout.Journal)) })
 	log, err := sqlite.Open(t.Context(), sqlite.Options{Dir: s.dir, Logger: testaid.NoLog()})
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.disk.BeforeSync(nil)
 	ops := s.disk.Ops()
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
@@ -54,6 +58,11 @@ func TestTakeJournal(t *testing.T) {
 		defer os.RemoveAll(s.dir)
 		var err error
 		if f.fault == 0 {
+			for n := range f.op + 1 {
+				if journal := journals[n]; journal != nil {
+					err = errors.Join(err, os.WriteFile(filepath.Join(s.dir, layout.Journal), journal, 0o600))
+				}
+			}
 			if f.op == len(ops)-1 && random.IntN(2) == 0 {
 				err = os.Remove(filepath.Join(s.dir, layout.Journal)) // the last step of Open
 			}
