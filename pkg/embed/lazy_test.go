@@ -115,7 +115,7 @@ func TestLazySyncReportsStall(t *testing.T) {
 	testaid.Eventually(t, "the log names the disk", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := c.Put(ctx, "a", "1"); err == nil {
+		if _, err := c.Put(ctx, "a", strings.Repeat("1", 64<<10)); err == nil { // too large for the journal
 			t.Fatal("an unsynced write was acknowledged")
 		}
 		return slices.ContainsFunc(logged.AllEntries(), func(e *logrus.Entry) bool { return strings.HasPrefix(e.Message, "the disk is slow") })
