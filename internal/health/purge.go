@@ -19,6 +19,9 @@ type Purge struct {
 	Error    string            `json:"error,omitempty"`    // of the last attempt
 	Copies   map[string]string `json:"copies,omitempty"`   // the paths that may still have such values, with the reason
 
+	Advice   map[string]string `json:"advice,omitempty"`   // how to clear one of Copies, unless that is to delete it
+	Expiring []string          `json:"expiring,omitempty"` // the backups among Copies, as of the newest purge
+
 	Blocks  map[string][]int64 `json:"blocks,omitempty"`  // the purges whose values one of Copies has; all if it is missing here
 	Erased  map[string]int64   `json:"erased,omitempty"`  // Done of the cluster's nodes by ID, as last heard
 	Unsaved string             `json:"unsaved,omitempty"` // why a purge is not kept beside the data and all backups
@@ -66,11 +69,16 @@ func (p *Purge) hide() {
 		}
 	}
 	reasons, blocks := make(map[string]string), make(map[string][]int64)
+	var expiring []string
 	for i, path := range slices.Sorted(maps.Keys(p.Copies)) {
 		name := fmt.Sprintf("copy %d of the data", i+1)
 		reasons[name], blocks[name] = hidden, p.Blocks[path]
+		if slices.Contains(p.Expiring, path) {
+			expiring = append(expiring, name)
+		}
 	}
-	p.Copies, p.Blocks, p.Current, p.Past = reasons, blocks, Revived{}, Revived{}
+	p.Expiring = expiring
+	p.Copies, p.Advice, p.Blocks, p.Current, p.Past = reasons, nil, blocks, Revived{}, Revived{}
 }
 
 // PurgeState sums up the servers' progress. A later constant outranks an earlier one.
@@ -85,7 +93,9 @@ const (
 
 // Unpurged lists where the values of the purge at a revision may remain.
 func (r *Report) Unpurged(revision int64) ([]Problem, PurgeState) {
-	return r.unpurged(revision, func(blocked []int64) bool { return len(blocked) == 0 || slices.Contains(blocked, revision) })
+	return r.unpurged(revision, func(p *Purge, path string) bool {
+		return len(p.Blocks[path]) == 0 || slices.Contains(p.Blocks[path], revision)
+	})
 }
 
 // hadErased reports whether a node is known to have carried out the purge at a revision.
@@ -93,8 +103,8 @@ func (r *Report) hadErased(id string, revision int64) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Purge != nil && n.Purge.Erased[id] >= revision })
 }
 
-// unpurged lists only the copies for whose Blocks matters is true.
-func (r *Report) unpurged(revision int64, matters func(blocked []int64) bool) (all []Problem, state PurgeState) {
+// unpurged lists only the copies for which matters is true.
+func (r *Report) unpurged(revision int64, matters func(p *Purge, path string) bool) (all []Problem, state PurgeState) {
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		add := func(s PurgeState, text, next string) {
@@ -104,9 +114,9 @@ func (r *Report) unpurged(revision int64, matters func(blocked []int64) bool) (a
 		switch p := n.Purge; {
 		case p != nil && p.Done >= revision:
 			for _, path := range slices.Sorted(maps.Keys(p.Copies)) {
-				if matters(p.Blocks[path]) {
+				if matters(p, path) {
 					add(PurgeBlocked, fmt.Sprintf("On %s, %s may still have purged values: %s.", n.Label(), path, p.Copies[path]),
-						"Take what you need from that copy, and delete it.")
+						cmp.Or(p.Advice[path], "Take what you need from that copy, and delete it."))
 				}
 			}
 		case !n.Serving && r.hadErased(n.ID, revision):
@@ -173,7 +183,8 @@ func (r *Report) judgePurges() {
 	if newest == 0 {
 		return
 	}
-	remains, _ := r.unpurged(newest, func([]int64) bool { return true })
+	needsOperator := func(p *Purge, path string) bool { return !slices.Contains(p.Expiring, path) }
+	remains, _ := r.unpurged(newest, needsOperator)
 	for _, p := range append(remains, r.UnsavedPurges()...) {
 		r.warn(CodePurge, nil, p.Text, p.Next)
 	}

@@ -236,7 +236,7 @@ func (p *Plan) replaceData(ctx context.Context) error {
 	if revision, _ := p.Revision(ctx); revision > 1 && !blank {
 		p.keepData(revision)
 	}
-	err := p.ExecAll(ctx, []string{"keelson", "import", "--force", "--from=" + p.Old, "--to=" + p.DataDir})
+	err := p.ExecAll(ctx, []string{"keelson", "import", "--force", "--bump-revision=0", "--from=" + p.Old, "--to=" + p.DataDir})
 	if err != nil || p.StoreID == "" {
 		return err
 	}
