@@ -68,6 +68,8 @@ type Result struct {
 	Unrecorded error // why a location lacks Record until the server stores it
 
 	HistoryLost error // why the retained history does not continue
+
+	Provisional bool // the cluster raises Revision again when it starts
 }
 
 // Source is an open backup.

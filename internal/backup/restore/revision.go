@@ -9,7 +9,9 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/continuous"
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
+	"github.com/keelson-io/keelson/internal/snapshot"
 )
 
 // ErrUnreserved: neither a note in the backup nor the operator's own bump keeps the revisions unique.
@@ -63,6 +65,7 @@ func (j *Job) raise(ctx context.Context, from Source) (reserved *continuous.Clus
 			return nil, err
 		}
 		r.exact, r.apart = !isKubernetes, isKubernetes && j.SeveralNodes()
+		j.Result.Provisional = r.apart
 	}
 	if highest, _ := j.Known.Inventory.Newest(); !r.exact {
 		r.snapshots = highest.Revision
@@ -106,4 +109,12 @@ func (j *Job) reserve(ctx context.Context, src *continuous.Source) (int64, *cont
 		}
 	}
 	return plan.Revision, nil, nil
+}
+
+// withPendingRaise adds bump.Key, which the cluster's first leader removes by raising the revision once more. Nodes that restore
+// apart cannot use the clock, so without that, a second restore of the snapshot would repeat the revisions of the first.
+func withPendingRaise(src snapshot.Source) snapshot.Source {
+	at := src.State().Revision + 1
+	put := eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: at}, Key: []byte(bump.Key), CreateRevision: at, Version: 1}
+	return extended{src, []eventlog.Record{put}}
 }

@@ -123,6 +123,9 @@ func (j *Job) sink(from Source, src snapshot.Source, purges []eventlog.Record) (
 	if len(purges) > 0 {
 		src = extended{src, purges}
 	}
+	if j.Result.Provisional {
+		src = withPendingRaise(src)
+	}
 	return src, datalog.NewSink(target, datalog.Options{BumpRevision: j.Result.Revision - src.State().Revision}), nil
 }
 

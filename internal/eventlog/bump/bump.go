@@ -31,6 +31,7 @@ import (
 
 // Key is put and deleted to raise the revision of a log that is in use. Running servers of every release follow
 // a put to its revision, whereas a compaction record raises the revision only when the log is loaded.
+// A restore that leaves it in the data asks the cluster to raise the revision ByClock.
 const Key = rolemark.Reserved + "gap"
 
 const (
