@@ -95,11 +95,12 @@ var noticeable = []Row{{
 	Changes: "It restores its newest intact backup, unless that backup's server still runs, and waits while a newer one may exist.",
 }, {
 	Job: jobs.Lineage, Page: "backup.md",
-	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine.",
+	Trigger: "The data turns out to be older than its backup, as after the revert of a virtual machine, " +
+		"or a cluster starts after keelson snapshot restore.",
 	Changes: "The revision is raised, so that clients list again.",
 }, {
 	Job: jobs.Backup, Switch: "`--snapshot-schedule`", Page: "backup.md",
-	Trigger: "A snapshot is due.",
+	Trigger: "A snapshot is due, or the newest one has values that were purged.",
 	Changes: "It is written, and snapshots beyond the retention are deleted, unless they have writes that the data lacks.",
 }, {
 	Job: jobs.ContinuousBackup, Switch: "`--continuous-backup`", Page: "continuous-backup.md",

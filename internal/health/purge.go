@@ -232,6 +232,7 @@ func (r *Report) BeyondPurge() (places []string) {
 	}
 	return append(places,
 		"snapshots that were saved by hand, or before a move, import or reset, which never expire",
+		"backup locations that are no longer configured",
 		"the watch cache of kube-apiserver, until it restarts",
 		"current objects, as in kubectl's last-applied-configuration annotation or a Helm release")
 }

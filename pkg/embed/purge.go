@@ -2,9 +2,11 @@ package embed
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 
 	"github.com/keelson-io/keelson/internal/backup/copies"
+	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/migrate/takeover"
 	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/purge/purger"
@@ -34,6 +36,13 @@ func (s *settings) addPredecessors(ctx context.Context, left copies.Left, purges
 	for _, dir := range []string{s.DataDir, s.etcdDefaultDir} {
 		if absolute, err := filepath.Abs(dir); dir != "" && err == nil {
 			left.AddForeign(ctx, absolute, "member.before-keelson*", purges)
+		}
+	}
+	for _, setting := range []protection.Setting{protection.Snapshots, protection.SnapshotDir, protection.Continuous} {
+		if errors.Is(s.protection.Check(ctx, setting), protection.ErrLacking) {
+			left["the backup of the former --"+string(setting)] = copies.Remains{
+				Reason: "its location is unknown without that setting", Advice: "Follow the advice of keelson status, and purge again.",
+			}
 		}
 	}
 	left.AddMigrated(ctx, s.Host.Path(""), purges)

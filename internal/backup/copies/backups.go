@@ -27,6 +27,8 @@ type Backups struct {
 	Series func(id string) (current, foreign bool)
 	// Replaced returns a revision from which on no value of a purge was current.
 	Replaced func(context.Context, purge.Purge) int64
+	// Renew is called unless the newest snapshot of this data is free of the values. Deleting the others must leave it a backup.
+	Renew func()
 }
 
 const expires = "The values expire with the backups. To remove them now, "
@@ -56,15 +58,26 @@ func (b *Backups) inSnapshots(ctx context.Context) (r Remains, _ error) {
 	names, err := ledger.Briefly(ctx, func(ctx context.Context) ([]string, error) { return b.Snapshots.List(ctx, "") })
 	slices.Sort(names)
 	var files []string
+	var newest inventory.Snapshot // of this data
+	isNewestClean := false
 	for _, name := range names {
 		of := b.inSnapshot(ctx, name)
 		if len(of) > 0 {
 			files = append(files, name)
 			r.Of = append(r.Of, of.Without(r.Of)...)
 		}
+		s, isSnapshot := inventory.ParseName(strings.TrimSuffix(name, agekey.Suffix))
+		if current, _ := b.Series(s.ID); isSnapshot && current && s.Time.After(newest.Time) {
+			newest, isNewestClean = s, len(of) == 0
+		}
 	}
 	r.Reason = "it has " + strings.Join(files, ", ")
-	r.Advice = expires + "save a new snapshot, delete those files, and purge again."
+	r.Advice = expires + "delete those files, and purge again."
+	if len(files) > 0 && !isNewestClean {
+		b.Renew()
+		r.Advice = expires + "wait until keelson snapshot list shows the snapshot that the server makes now. " +
+			"Then delete those files, and purge again."
+	}
 	return r, err
 }
 

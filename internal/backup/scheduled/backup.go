@@ -175,6 +175,7 @@ type Backups struct {
 	planned wallclock.Stamp // when the schedule was last fitted to the clock
 	stamps  wallclock.Stamps[inventory.Snapshot]
 	idle    atomic.Bool // Run is not using the place
+	extra   atomic.Bool // see Request
 
 	// failed has the names for which Keep has failed. Files or objects with these names
 	// are removed, and until then do not count as backups.
@@ -237,6 +238,9 @@ func (b *Backups) Run(ctx context.Context) error {
 		b.opt.Metrics.next.Set(seconds(next))
 	}
 }
+
+// Request makes a backup due now, in addition to the schedule. It does not wait.
+func (b *Backups) Request() { b.extra.Store(true) }
 
 // wallClock returns the time of day, not the monotonic time: it follows the machine's
 // clock when that is set. Tests replace it.
@@ -318,12 +322,15 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 		if earlier := b.opt.Schedule.Next(now); earlier.Before(next) && next.After(now) {
 			next = earlier
 		}
+		if soon := now.Truncate(time.Second).Add(time.Second); b.extra.Swap(false) && soon.Before(next) { // names have whole seconds
+			next = soon
+		}
 		b.opt.Metrics.next.Set(seconds(next))
 		left := next.Sub(now)
 		if left <= 0 {
 			return next, ctx.Err() == nil
 		}
-		if !b.sleep(ctx, min(left, pause)) {
+		if !b.sleepUnless(ctx, min(left, pause), b.extra.Load) {
 			return next, false
 		}
 		b.retry(ctx)
@@ -333,9 +340,13 @@ func (b *Backups) wait(ctx context.Context, next time.Time) (time.Time, bool) {
 
 // sleep returns early after a step of the clock, and false when ctx has ended.
 func (b *Backups) sleep(ctx context.Context, d time.Duration) bool {
+	return b.sleepUnless(ctx, d, func() bool { return false })
+}
+
+func (b *Backups) sleepUnless(ctx context.Context, d time.Duration, wakes func() bool) bool {
 	b.idle.Store(true)
 	defer b.idle.Store(false)
-	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped(); {
+	for end := time.Now().Add(d); time.Until(end) > 0 && ctx.Err() == nil && !b.stepped() && !wakes(); {
 		jobs.Sleep(ctx, min(time.Until(end), jobs.UntilTick()))
 	}
 	return ctx.Err() == nil

@@ -13,3 +13,6 @@ func (s *Service) ClassifySeries(series string) (current, foreign bool) {
 	related := !own.Exists() || other.Lineage == own.Lineage || other.Writer.Place == "" || other.Writer.Is(s.writer)
 	return series == own.Series, !related
 }
+
+// RequestSnapshot makes a scheduled snapshot due now. The server must make such snapshots.
+func (s *Service) RequestSnapshot() { s.scheduler.Request() }

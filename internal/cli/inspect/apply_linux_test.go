@@ -49,11 +49,12 @@ func TestApplyChecksCluster(t *testing.T) {
 		}))
 		t.Cleanup(api.Close)
 		line := "undelete secret/key --apply --from=" + s.Endpoint + " --kubeconfig=" + kubeconfigFor(t, api) + tt.flag
-		if tt.typed == "" && !tt.writes {
+		switch {
+		case tt.typed == "" && !tt.writes:
 			prints(t, clitest.ExitFailed, line, "ANOTHER CLUSTER", tt.says)
-		} else if tt.typed == "" {
+		case tt.typed == "":
 			prints(t, clitest.ExitOK, line, tt.says, "1 object: 1 created")
-		} else {
+		default:
 			cmd, tty := clitest.Command(t.TempDir(), strings.Fields(line)...), terminalWith(t, tt.typed)
 			cmd.Stdin, cmd.Stderr = tty, tty
 			if err := cmd.Run(); (err == nil) != tt.writes {

@@ -70,7 +70,7 @@ func TestGap(t *testing.T) {
 				damage(t, dir)
 			}
 			prints(t, clitest.ExitOK, strings.ReplaceAll(c.command+" --data-dir=DIR/data", "DIR", dir), "~history starts again")
-			w.Restart(t, "--history-retention=24h")
+			w.Restart(t, "--history-retention=24h", "--continuous-backup=none")
 
 			before := fmt.Sprintf("select revision %d for the state before the gap", c.last)
 			prints(t, clitest.ExitOK, "log"+from, fmt.Sprintf("\n%d-", c.last+1), "gap: ", `"first" → "second"`)

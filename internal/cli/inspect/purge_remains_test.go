@@ -12,6 +12,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 )
 
 // purges runs a purge whose values may remain in the backups, but nowhere else.
@@ -89,4 +90,43 @@ func awaitFullCopy(t *testing.T, dir string) {
 		found, _ := filepath.Glob(dir + "/t*-full-*-p[0-9]")
 		return len(found) > 0
 	})
+}
+
+// TestPurgeReplacesSnapshot: whoever deletes the snapshots that a purge names still has one to restore.
+func TestPurgeReplacesSnapshot(t *testing.T) {
+	t.Parallel()
+	backups := t.TempDir()
+	w, s := withHistory(t, "--snapshot-schedule=@every 1s", "--snapshot-dir="+backups)
+	putSecret(s, "shop/db", leaked)
+	snapshotOf(t, backups, 2)
+	yearly := []string{"--history-retention=1h", "--snapshot-schedule=@yearly", "--snapshot-dir=" + backups, "--restore-if-empty"}
+	w.Restart(t, yearly...)
+	putSecret(s, "shop/db", "bmV3")
+	purge := "purge secret/db --yes -n shop --from=" + w.Endpoint
+	said := clitest.Prints(t, clitest.ExitFailed, purge, "the snapshot that the server makes now")
+	snapshotOf(t, backups, 4)
+	for _, name := range regexp.MustCompile(`keelson-\w+-\d+-\w+\.db`).FindAllString(said, -1) {
+		testaid.Must(t, os.Remove(filepath.Join(backups, name)))
+	}
+	prints(t, clitest.ExitOK, purge, "Purged.")
+
+	w.Stop(syscall.SIGTERM)
+	testaid.Must(t, os.RemoveAll(w.Dir+"/data"))
+	w.Restart(t, yearly...)
+	prints(t, clitest.ExitOK, "get secret/db --show-secrets -n shop --from="+w.Endpoint, "bmV3")
+}
+
+// TestPurgeAfterLostSetting: a backup that the server has lost sight of may have the values.
+func TestPurgeAfterLostSetting(t *testing.T) {
+	t.Parallel()
+	log := t.TempDir()
+	w, s := withHistory(t, "--continuous-backup="+log)
+	putSecret(s, "shop/db", leaked)
+	nodetest.AwaitShipped(t, log, 2)
+	putSecret(s, "shop/db", "bmV3")
+	purge := "purge secret/db --yes -n shop --from=" + w.Endpoint
+	w.Restart(t, "--history-retention=1h")
+	prints(t, clitest.ExitFailed, purge, "the former --continuous-backup")
+	w.Restart(t, "--history-retention=1h", "--continuous-backup=none")
+	prints(t, clitest.ExitOK, purge, "Purged.")
 }

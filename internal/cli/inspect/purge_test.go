@@ -214,7 +214,7 @@ func TestPurgeSurvivesRestore(t *testing.T) {
 				t.Errorf("the value is back in:\n%s", found)
 			}
 			prints(t, clitest.ExitOK, "check --data-dir="+data)
-			w.Restart(t, "--history-retention=1h")
+			w.Restart(t, "--history-retention=1h", "--continuous-backup=none")
 			prints(t, clitest.ExitFailed, "get secret/db --revision=4"+from, "were purged")
 			clitest.Settles(t, clitest.ExitFailed, w.Status, "current again in "+secretKey)
 			prints(t, clitest.ExitFailed, "purge secret/db --yes"+from, "nothing was changed", "--keep-current")

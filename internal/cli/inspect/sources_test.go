@@ -313,7 +313,7 @@ func TestReadingAcrossRestore(t *testing.T) {
 	s.Stop()
 
 	restored := filepath.Join(t.TempDir(), "data")
-	clitest.MustRun(t, "snapshot", "restore", first, "--data-dir", restored)
+	clitest.MustRun(t, "snapshot", "restore", first, "--data-dir", restored, "--bump-revision=0")
 	s.Server = clitest.Embed(t, embed.Config{DataDir: restored, ListenClientURLs: []string{s.Endpoint}})
 	defer s.Stop() // before its directory is removed
 	page.Shows("ghost", false)

@@ -1,14 +1,20 @@
 package inspect_test
 
 import (
+	"context"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/copies"
+	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/history/archive"
+	"github.com/keelson-io/keelson/internal/history/pack"
+	"github.com/keelson-io/keelson/internal/purge"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -93,6 +99,24 @@ func testUnfinishedCompaction(t *testing.T, url string, at interruption) {
 		prints(t, clitest.ExitOK, "undelete cm/"+name+source, "precious")
 		prints(t, clitest.ExitOK, "log cm/"+name+source, "created", "deleted")
 	}
+	if url == "" && !at.deleted && !at.raised {
+		source = " -n shop --from=" + purgeAsCopy(t, from, "/registry/configmaps/shop/early")
+		prints(t, clitest.ExitFailed, "undelete cm/early"+source)
+		prints(t, clitest.ExitOK, "undelete cm/late"+source, "precious")
+	}
+}
+
+// purgeAsCopy sets the data in dir aside as a restore does, purges a deleted key from that copy, and returns it.
+func purgeAsCopy(t *testing.T, dir, key string) string {
+	t.Helper()
+	kept := restore.KeptName(filepath.Dir(dir), 1, "")
+	testaid.Must(t, os.Rename(dir, kept))
+	purges := purge.List{{Ranges: pack.Ranges{{From: key, End: key + "\x00"}}, Revision: 100, Time: time.Now().Add(time.Minute)}}
+	deleted := func(context.Context, string) (copies.Served, error) { return copies.Served{Deleted: true}, nil }
+	if left := copies.Purge(t.Context(), filepath.Dir(dir), purges, nil, deleted); len(left) > 0 {
+		t.Fatalf("the purge leaves %v", left)
+	}
+	return kept
 }
 
 // interruptCompaction compacts a stopped server's data at its newest revision. It saves or deletes at most the put of key.

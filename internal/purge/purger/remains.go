@@ -16,6 +16,7 @@ func (p *Purger) searchCopies(ctx context.Context, purges purge.List) {
 	if len(purges) > 0 {
 		p.server.AddPredecessors(ctx, left, purges)
 		backups := copies.Backups{Purges: purges, LookUp: p.lookUp, Series: p.server.Backups.ClassifySeries, Replaced: p.replaced}
+		backups.Renew = p.server.Backups.RequestSnapshot
 		backups.Snapshots, backups.Log = p.server.Backups.Stores()
 		inBackups := backups.Find(ctx)
 		p.state.Expiring = slices.Sorted(maps.Keys(inBackups))

@@ -36,7 +36,8 @@ type Server struct {
 	History *archive.Archive // nil if this server keeps none
 	Backups *service.Service
 
-	// AddPredecessors adds the data of etcd or kine that keelson has set aside, if it may have purged values.
+	// AddPredecessors adds the data of etcd or kine that keelson has set aside, and the backups that it has lost sight of,
+	// if they may have purged values.
 	AddPredecessors func(context.Context, copies.Left, purge.List)
 
 	// Serving returns the purger of the generation that serves, and waits while one is being loaded.
