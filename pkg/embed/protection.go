@@ -23,6 +23,7 @@ func (c *Config) ownProtection() (own protection.Own) {
 		protection.ContinuousRetention: c.Backup.ContinuousRetention != defaultContinuousRetention,
 		protection.Encryption:          c.Backup.EncryptTo != "",
 		protection.History:             c.HistoryRetention != 0,
+		protection.Restore:             c.Backup.RestoreIfEmpty,
 	} {
 		if has {
 			own.Has = append(own.Has, setting)

@@ -31,6 +31,7 @@ const (
 	ContinuousRetention Setting = "continuous-backup-retention"
 	Encryption          Setting = "backup-encrypt-to"
 	History             Setting = "history-retention"
+	Restore             Setting = "restore-if-empty"
 )
 
 // encrypted is stored like a setting, by a server that has had Encryption itself.
@@ -50,6 +51,7 @@ var settings = map[Setting]struct {
 	ContinuousRetention: {[]Setting{Continuous}, "it deletes nothing from the continuous backup", "168h"},
 	Encryption:          {[]Setting{Snapshots, Continuous}, "it refuses to make backups", None},
 	History:             {nil, "undelete may not reach past the last compaction", "0"},
+	Restore:             {[]Setting{Snapshots, Continuous}, "it would start empty after losing its data", "false"},
 }
 
 // Explain describes a server that lacks s, and says what to do.
