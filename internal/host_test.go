@@ -16,7 +16,8 @@ func TestOneWayToTheMachine(t *testing.T) {
 	exempt := regexp.MustCompile(`test/|/testaid/|/demo/|_test.go|base/system/` +
 		`|internal/cli/root/cmd.go` + // Execute takes the signals
 		`|pkg/drivers/postgres/|storage/libpq/` + // databases are always reached from the real machine
-		`|pkg/drivers/sqlite/lock.go|storage/repair/install.go`) // they name the real process that holds a file
+		`|pkg/drivers/sqlite/lock.go|storage/repair/install.go` + // they name the real process that holds a file
+		`|base/smallfile/private.go`) // it judges the real file system
 	for pkg := range pictured(t) {
 		files, _ := filepath.Glob(pkg + "/*.go") // the pattern is valid
 		for _, name := range slices.DeleteFunc(files, exempt.MatchString) {

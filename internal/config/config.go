@@ -190,7 +190,7 @@ func (c *Config) Read(fs *pflag.FlagSet, environ []string) error {
 	}
 	c.ConfigFile = cmp.Or(c.ConfigFile, c.fileToRead(fs))
 	if variable := env.empty["config-file"].name; c.ConfigFile == "" && (fs.Changed("config-file") || variable != "") {
-		return Usagef("%s", emptyError(cmp.Or(variable, "--config-file")))
+		return Usagef("%s", emptyError(cmp.Or(variable, "--config-file"), "config-file"))
 	}
 	c.checkEnviron(fs, env)
 	var err error
@@ -359,8 +359,10 @@ func (c *Config) findWaived(fs *pflag.FlagSet) {
 			*values[name], c.Server.Waived = "", append(c.Server.Waived, string(name))
 		}
 	}
-	for _, name := range []string{string(protection.SnapshotRetention), string(protection.ContinuousRetention), "history-max-bytes"} {
-		if f := fs.Lookup(name); f.Changed && f.Value.String() == f.DefValue {
+	for _, name := range []protection.Setting{
+		protection.SnapshotRetention, protection.ContinuousRetention, protection.Restore, "history-max-bytes",
+	} {
+		if f := fs.Lookup(string(name)); f.Changed && f.Value.String() == f.DefValue {
 			c.Server.Waived = append(c.Server.Waived, f.Name)
 		}
 	}

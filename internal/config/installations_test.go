@@ -38,7 +38,7 @@ func TestInstallations(t *testing.T) {
 			}
 			c, err := parse(lines("args"), lines("env"))
 			if filepath.Base(installation) == "etcd-conf-sample" { // it names neither its data nor its cluster
-				if err == nil || strings.Count(err.Error(), "is empty: give it a value, or remove it") != 3 {
+				if err == nil || strings.Count(err.Error(), "is empty: give it a value") != 3 {
 					t.Fatalf("the sample: %v", err)
 				}
 				values["CONFIG"] = writeFile(t, strings.NewReplacer("\ndata-dir:\n", "\n", "\ninitial-cluster:\n", "\n", "\ndiscovery-srv:", "").

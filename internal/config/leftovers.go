@@ -76,17 +76,24 @@ var emptyMatters = map[string][]string{
 	"log-level": nil, "log-format": nil, "log-outputs": nil, "metrics": nil, "enable-pprof": nil,
 }
 
-// emptyEffects says what follows from an empty retention.
+// emptyEffects says what follows from the defaults that can do the most harm.
 var emptyEffects = map[string]string{
+	"datastore":            "keelson uses SQLite in --data-dir",
+	"data-dir":             "the data directory is in the working directory",
+	"backup-encrypt-to":    "backups are NOT encrypted",
+	"trusted-ca-file":      "clients need NO certificate",
+	"peer-trusted-ca-file": "ANYONE can act as a node",
+
 	"snapshot-retention":          "the default applies, which keeps only the last 7 snapshots",
 	"continuous-backup-retention": "the default applies, which keeps only the last 7 days",
 	"history-retention":           "the default applies, which keeps NO history, or only 24h with --preset",
 }
 
-// CheckSelection refuses a value that selects data, an address or a CA, if a template has not filled it in. label names the setting.
-func CheckSelection(label, text string) error {
+// CheckSelection refuses a value that selects data, an address or a CA, if a template has not filled it in.
+// label is the flag or variable that has set the flag called name.
+func CheckSelection(label, name, text string) error {
 	if strings.TrimSpace(text) == "" {
-		return Usagef("%s", emptyError(label))
+		return Usagef("%s", emptyError(label, name))
 	}
 	if what := leftoverIn(text); what != "" && !hasFiles(strings.TrimPrefix(text, "sqlite://")) {
 		return Usagef("%s", leftoverError(label, what))
@@ -94,8 +101,11 @@ func CheckSelection(label, text string) error {
 	return nil
 }
 
-func emptyError(label string) error {
-	return fmt.Errorf("%s is empty: give it a value, or remove it to use the default", label)
+func emptyError(label, name string) error {
+	if effect := emptyEffects[name]; effect != "" {
+		return fmt.Errorf("%s is empty: give it a value. If you remove it, %s", label, effect)
+	}
+	return fmt.Errorf("%s is empty: give it a value, or remove it", label)
 }
 
 func leftoverError(label, what string) error { return fmt.Errorf("%s has %s: correct it", label, what) }
@@ -114,7 +124,7 @@ func (c *Config) checkLeftovers(fs *pflag.FlagSet, environ []string) (err error)
 		switch {
 		case !c.isEmpty(f) || !c.isOwn(f) || !mattersIfEmpty(f.Name, fs):
 		case selects(f):
-			err = errors.Join(err, emptyError(c.label(f.Name)))
+			err = errors.Join(err, emptyError(c.label(f.Name), f.Name))
 		default:
 			effect := cmp.Or(emptyEffects[f.Name], "its default applies")
 			c.warnf("%s is empty, so %s: give it a value, or remove it", c.label(f.Name), effect)

@@ -17,7 +17,7 @@ const mask = "***"
 var (
 	// A password in the notation of Go's MySQL driver is not escaped, so this takes as much as it can.
 	userPassword      = regexp.MustCompile(`(?i)\b((?:postgres|postgresql|mysql|mariadb)://[^:/@\s]*:).*@`)
-	parameterPassword = regexp.MustCompile(`([?&]\w*(?:password|secret|_key)=)[^&\n]*`)
+	parameterPassword = regexp.MustCompile(`([?& ]\w*(?:password|secret|_key)=)[^&\n]*`)
 	heartbeatSetting  = regexp.MustCompile(`(heartbeat-url:[ \t]*)\S.*`)
 )
 

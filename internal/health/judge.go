@@ -469,10 +469,7 @@ func (r *Report) judgeContinuous() {
 		o := &r.Nodes[lacks]
 		r.add(code, o, o.Label()+" has no --continuous-backup, so nothing is shipped while it is the leader or lessor.", "Restart it with the same --continuous-backup as "+n.Label()+".")
 	}
-	if n.Continuous.Overdue {
-		r.add(CodeBackupOverdue, n, n.Label()+" refuses writes, because its continuous backup is overdue. Reads and watches continue.",
-			"Do not replace the server: its newest writes would be lost. Writes resume once the backup has caught up. "+next)
-	}
+	r.judgeOverdue(n, next)
 	const conflict = "the continuous backup belongs to another server or other data, or needs encryption."
 	switch c := n.Continuous; {
 	case c.DataLost:

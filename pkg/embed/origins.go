@@ -2,6 +2,7 @@ package embed
 
 import (
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -86,9 +87,14 @@ func isPublicName(host string) bool {
 	return strings.Contains(host, ".") && net.ParseIP(host) == nil && !strings.HasSuffix(host, ".localhost")
 }
 
-// ownNames returns the names of this machine and of its advertised URLs.
+// ownNames returns the names of this machine and of its advertised URLs, and those that DNS has no say in.
 func (s *settings) ownNames() []string {
 	names := []string{strings.ToLower(s.Host.OS().Hostname())}
+	hosts, _ := fs.ReadFile(s.Host.Files(), "etc/hosts") // some containers have none
+	for line := range strings.Lines(strings.ToLower(string(hosts))) {
+		entry, _, _ := strings.Cut(line, "#")
+		names = append(names, strings.Fields(entry)...)
+	}
 	advertised, _ := listen.ParseURLs(s.advertise) // resolveURLs has checked them
 	for _, u := range advertised {
 		names = append(names, strings.ToLower(u.Host()))

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -25,7 +26,11 @@ func TestOnlyTheSocketByDefault(t *testing.T) {
 // TestForeignPages: a port without TLS answers programs under any name, but no foreign web page.
 func TestForeignPages(t *testing.T) {
 	t.Parallel()
+	root := t.TempDir()
+	testaid.WriteFiles(t, root, map[string]string{"etc/hosts": "127.0.1.1 cp1.example cp1\n#127.0.0.1 news.example\n"})
 	s, _ := start(t, Config{
+		Internal: Internal{Host: system.Rooted("cp1", root)},
+
 		ListenClientURLs: []string{"http://127.0.0.1:0"}, ListenMetricsURLs: []string{"http://localhost:0"},
 		AdvertiseClientURLs: []string{"http://Store.example:2379"},
 	})
@@ -47,6 +52,7 @@ func TestForeignPages(t *testing.T) {
 		{write, headers{"Host": "localhost:2379", "Origin": "http://localhost:2379"}, http.StatusOK},
 		{read, nil, http.StatusOK},
 		{read, headers{"Host": "[::1]:2379"}, http.StatusOK},
+		{read, headers{"Host": "cp1.example:2379"}, http.StatusOK},
 		{read, headers{"Host": "keelson:2379"}, http.StatusOK},
 		{read, headers{"Host": "store.EXAMPLE:2379"}, http.StatusOK},
 		{read, headers{"Sec-Fetch-Site": "none"}, http.StatusOK},

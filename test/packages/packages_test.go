@@ -77,6 +77,8 @@ func TestPackages(t *testing.T) {
 			wantValue(t, c, "greeting", "hello")
 
 			d.run(t, "sed", "-i", "s/^#log-level: info/log-level: debug/", "/etc/keelson/keelson.yaml")
+			d.shell(t, `cd /etc/keelson && echo secret > password && echo 'datastore: mysql://db?password-file=/etc/keelson/password' > db.yaml
+				chgrp root . * && chmod 644 * && chmod g-s .`) // as the previous release has them
 			before = d.pid(t)
 			d.shell(t, p.install+" /root/new")
 			d.waitOther(t, before)
@@ -84,6 +86,10 @@ func TestPackages(t *testing.T) {
 			wantValue(t, c, "greeting", "hello")
 			if file := d.read(t, "/etc/keelson/keelson.yaml"); !strings.Contains(file, "\nlog-level: debug\n") {
 				t.Error("the settings were replaced")
+			}
+			modes := d.output("sh", "-ec", "cd /etc/keelson; cp keelson.yaml copy; stat -c '%a %G' keelson.yaml db.yaml password copy")
+			if strings.Count(modes, "640 keelson") != 4 {
+				t.Errorf("after the upgrade, the settings and the password have the modes\n%s", modes)
 			}
 
 			if p.format == "deb" {
@@ -118,7 +124,13 @@ func (d *debian) installInImage(t *testing.T, install, enable, remove string) {
 				return err
 			}
 			owner, mode := info.Sys().(*syscall.Stat_t), info.Mode()
-			if owner.Uid != 0 || owner.Gid != 0 || mode.Type() != fs.ModeSymlink && mode.Perm() != 0o755 && mode.Perm() != 0o644 {
+			isSettings := strings.HasPrefix(path[len(d.root):], "/etc/keelson")
+			allowed := []fs.FileMode{0o755, 0o644}
+			if isSettings {
+				allowed[1] = 0o640
+			}
+			hasMode := mode.Type() == fs.ModeSymlink || slices.Contains(allowed, mode.Perm())
+			if owner.Uid != 0 || (owner.Gid != 0) != isSettings || !hasMode {
 				t.Errorf("%s: %v of %d:%d", path, mode, owner.Uid, owner.Gid)
 			}
 			return nil

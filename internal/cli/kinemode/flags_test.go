@@ -47,7 +47,7 @@ func TestFlags(t *testing.T) {
 		{"", "KINE_ENDPOINT=", "KINE_ENDPOINT is empty"},
 		{"--endpoint=postgres://u:secret@h/$(DB_SCHEMA)", "", "not expanded"},
 		{"--metrics-bind-address=", "", "--metrics-bind-address is empty"},
-		{secure + "--trusted-ca-file=", "", "--trusted-ca-file is empty"},
+		{secure + "--trusted-ca-file=", "", "--trusted-ca-file is empty: give it a value. If you remove it, clients need NO"},
 		{"--ca-file= --cert-file= --key-file= --trusted-ca-file=", "", "history=0s []"},
 		{"--cert-file=db.crt --key-file=db.key", "", "cert= "},
 		{secure + "--listen-address=unix:///k", "KINE_METRICS_BIND_ADDRESS=:8080", "[unixs:///k] [https://0.0.0.0:8080]"},

@@ -27,7 +27,7 @@ func (s *settings) checkSelections(f *flag.FlagSet, environ []string) error {
 	}
 	for _, name := range selecting {
 		if label, given := labels[name]; given {
-			if err := config.CheckSelection(label, f.Lookup(name).Value.String()); err != nil {
+			if err := config.CheckSelection(label, name, f.Lookup(name).Value.String()); err != nil {
 				return err
 			}
 		}

@@ -88,6 +88,7 @@ func TestPrintConfigHidesSecrets(t *testing.T) {
 		"datastore: 'postgres://k@db/k?sslmode=require&password=hunter2'",
 		"datastore: \"postgres://k:\\\n  hunter2@db/k\"",
 		"datastore: mysql://k:a/b@c hunter2@tcp(db:3306)/k",
+		"datastore: host=db password=hunter2",
 		"#datastore: postgres://k:hunter2@db/k\nname: db",
 		"heartbeat-url: https://example.com/hunter2\nname: db",
 	} {
@@ -103,7 +104,7 @@ func TestPrintConfigHidesSecrets(t *testing.T) {
 
 // publicDir returns a directory that every user can enter.
 func publicDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/tmp", "keelson") //nolint:usetesting // TMPDIR may be private
+	dir, err := os.MkdirTemp("/tmp", "keelson") // TMPDIR may be private
 	testaid.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	testaid.Must(t, os.Chmod(dir, 0o755))
@@ -236,10 +237,7 @@ func TestSingleServerRemembersItsProtection(t *testing.T) {
 		t.Run(had, func(t *testing.T) {
 			t.Parallel()
 			s := clitest.NewServer(t, had)
-			testaid.Eventually(t, "the setting is recorded", func() bool {
-				_, err := os.Stat(s.Dir + "/data/" + layout.Retentions)
-				return err == nil
-			})
+			awaitRecord(t, s)
 			for range 2 {
 				s.Restart(t)
 				clitest.Settles(t, clitest.ExitFailed, s.Status, "has been protecting this data", off)
@@ -250,6 +248,24 @@ func TestSingleServerRemembersItsProtection(t *testing.T) {
 			clitest.Settles(t, clitest.ExitOK, s.Status)
 		})
 	}
+}
+
+func TestLostRestoreIfEmpty(t *testing.T) {
+	t.Parallel()
+	backups := []string{"--snapshot-schedule=@daily", "--snapshot-dir=backups"}
+	s := clitest.NewServer(t, append(backups, "--restore-if-empty")...)
+	awaitRecord(t, s)
+	s.Restart(t, backups...)
+	clitest.Settles(t, clitest.ExitFailed, s.Status, "would start empty", "--restore-if-empty=false")
+	s.Restart(t, append(backups, "--restore-if-empty=false")...)
+	clitest.Settles(t, clitest.ExitOK, s.Status)
+}
+
+func awaitRecord(t *testing.T, s *clitest.Server) {
+	testaid.Eventually(t, "the settings are recorded", func() bool {
+		_, err := os.Stat(s.Dir + "/data/" + layout.Retentions)
+		return err == nil
+	})
 }
 
 // TestPresetKeepsALongerHistory: only the operator lowers a retention.

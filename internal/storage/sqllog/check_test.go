@@ -3,7 +3,6 @@ package sqllog_test
 import (
 	"context"
 	"errors"
-	"net/url"
 	"strings"
 	"sync"
 	"testing"
@@ -183,21 +182,5 @@ func TestDeadInstanceOfAnotherRole(t *testing.T) {
 	d.exec(t, advice)
 	testaid.Eventually(t, "the survivor writes", func() bool {
 		return d.admin.QueryRow(d.expand("SELECT 1 FROM NAME.head WHERE position = 1")).Scan(new(int)) == nil
-	})
-}
-
-// TestEmptyTLSParameter: an unset variable in a URL does not allow plaintext silently.
-func TestEmptyTLSParameter(t *testing.T) {
-	eachDatabase(t, func(t *testing.T, d database) {
-		for _, param := range pick(d, []string{"sslmode"}, []string{"ssl-ca", "ssl-mode"}) {
-			at, err := url.Parse(d.url(d.name))
-			testaid.Must(t, err)
-			query := at.Query()
-			query.Set(param, "")
-			at.RawQuery = query.Encode()
-			if _, warnings := openWatched(t, d, at.String()); len(warnings(param+" is empty")) != 1 {
-				t.Errorf("no warning about %s", param)
-			}
-		}
 	})
 }

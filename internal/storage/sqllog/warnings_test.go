@@ -35,8 +35,8 @@ func TestURLWarnings(t *testing.T) {
 	eachDatabase(t, func(t *testing.T, d database) {
 		at := d.fill(t)
 		for params, want := range pick(d,
-			map[string]string{"&sslmode=": "sslmode is empty", "&schema=other&schema=" + d.name: "more than one schema"},
-			map[string]string{"&ssl-ca=": "ssl-ca is empty", "&ssl-mode=": "ssl-mode is empty", "&ssl-mode=REQUIRED": "TLS parameters have no effect"},
+			map[string]string{"&schema=other&schema=" + d.name: "more than one schema"},
+			map[string]string{"&ssl-mode=REQUIRED": "TLS parameters have no effect"},
 		) {
 			if _, warnings := openWatched(t, d, at+params); len(warnings(want)) != 1 {
 				t.Errorf("%s: the server does not warn", params)

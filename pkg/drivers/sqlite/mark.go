@@ -132,7 +132,7 @@ func (l *Log) noteMark(note []byte) error {
 func checkReplaced(path string, version int64) error {
 	journal, err := os.Open(path + journalSuffix)
 	if err != nil {
-		return nil //nolint:nilerr // reading the journal reports it
+		return nil // reading the journal reports it
 	}
 	defer journal.Close()
 	note := make([]byte, len(markNote))
