@@ -44,6 +44,8 @@ func TestJudge(t *testing.T) {
 		{func(a, _ *Node) { a.LostWrites = new(now.Add(-2 * day)) }, OK, "All is well"},
 		{func(a, _ *Node) { a.TakenBack = new(now.Add(-time.Hour)) }, OK, "see the warnings"},
 		{func(a, _ *Node) { a.TakenBack = new(now.Add(-2 * day)) }, OK, "All is well"},
+		{shipping(Continuous{Active: true, Restorable: true, Overdue: true}), Unhealthy, "Writes resume once the backup has caught up"},
+		{shipping(Continuous{Active: true, Conflict: true, Overdue: true}), Unhealthy, "does not clear by itself"},
 		{func(a, _ *Node) { a.Applied = 2 }, OK, "a follower up 7"},
 		{func(a, _ *Node) { a.Serving = false }, Unhealthy, "cannot lose another node"},
 		{func(a, _ *Node) { a.Complete = false }, Unknown, "If it is etcd or kine, no action is needed. If it is keelson, upgrade it"},

@@ -3,6 +3,7 @@
 //
 //	driver, registry          the contract of a datastore, and the list of all datastores
 //	sqllog, libpq             the log in a database that several instances share, and PostgreSQL's URLs
+//	mysqltls                  when a connection to MySQL needs TLS
 //	datadir, layout, etcddir  a data directory, its files, and its likeness to that of etcd
 //	writebehind, sqlitefile   the journal and lazy sync, and SQLite's files
 //	space, defrag             full disks and free space

@@ -71,7 +71,7 @@ func encrypt(t *testing.T, h *docspage.Host) {
 	h.Until("keelson get --from=s3://backups/prod --backup-identity-file=/etc/keelson/backup.key namespace/encrypted")
 
 	h.Run("cp /etc/keelson/keelson.yaml with-key.yaml")
-	h.Set("backup-identity-file:\nrestore-origin:\nrestore-if-empty: false")
+	h.Set("backup-identity-file:\nrestore-if-empty: false")
 	h.Run("systemctl restart keelson")
 	h.Refuses("keelson restore --dry-run", "--backup-identity-file")
 	h.Run("cp with-key.yaml /etc/keelson/keelson.yaml")
