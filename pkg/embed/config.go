@@ -294,7 +294,7 @@ func (c Config) resolve() (*settings, error) {
 	}
 	for _, step := range []func() error{
 		s.resolveActions, s.checkRehearsal, s.resolveData, s.checkLastDatastore, s.checkEtcdDefaultDir, s.resolveURLs, s.resolveTLS,
-		s.resolveOrigins, s.resolveTokens, s.resolveLimits, s.validateData, s.resolveBackup, s.Tracing.validate,
+		s.resolveOrigins, s.resolveTokens, s.resolveLimits, s.validateData, s.checkNewToken, s.resolveBackup, s.Tracing.validate,
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrConfig, err)
