@@ -20,7 +20,10 @@ func (x *node) restartWith(t *testing.T, location string) {
 	if err := x.Stop(); err != nil {
 		t.Error(err)
 	}
-	x.Program = wrap(t, "KEELSON_WITNESS="+location, harness.KeelsonBinary(t))
+	x.Program = harness.KeelsonBinary(t)
+	if location != "" {
+		x.Program = wrap(t, "KEELSON_WITNESS="+location, x.Program)
+	}
 	x.Restart()
 }
 
