@@ -37,6 +37,7 @@ func TestBackupPage(t *testing.T) {
 	h.Do(restart)
 
 	reference := docspage.Open(t, "docs/continuous-backup.md")
+	reference.Leave(t, "the tests of internal/backup/service have an overdue backup", "Without a volume", "keelson status")
 	h.Await(reference.Steps(t, "Check it")())
 	h.Do(reference.Steps(t, "Restore")())
 	h.Run("keelson get namespace/default --from=/var/tmp/restored")

@@ -18,6 +18,7 @@ func TestJoinPage(t *testing.T) {
 func followJoinPage(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/join.md")
 	page.Leave(t, "TestLostNodes runs it", "", "keelson join --replace", "keelson join --rejoin")
+	page.Leave(t, "TestKubernetesJoinsFirst runs it", "If Kubernetes joins first", "keelson join --check")
 	cp1 := newServer(site)
 	nodes := []*docspage.Host{cp1, cp1.Host("cp2", "10.0.0.2"), cp1.Host("cp3", "10.0.0.3")}
 	next := page.Steps(t, "Grow from one node")

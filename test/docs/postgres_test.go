@@ -39,7 +39,7 @@ func TestPostgresPage(t *testing.T) {
 	m.Link("pg_restore", bin[0]+"/pg_restore")
 	m.Link("psql", bin[0]+"/psql")
 	prepare(t, page, db)
-	page.Leave(t, "it asks Amazon", postgresRenewal, "aws rds")
+	page.Leave(t, "it asks Amazon", postgresRenewal, "umask", "aws rds")
 
 	settings := page.File(t, postgresTop)
 	_, url, _ := strings.Cut(strings.TrimSpace(settings), "datastore: ")
