@@ -45,7 +45,7 @@ restore-origin: own
 #client-cert-auth: true
 
 # Store the data in a database that several servers can share. Give the password file the owner
-# keelson and the mode 600: keelson refuses a password that every user can read.
+# keelson and the mode 600.
 #datastore: postgres://keelson@db.example.com/keelson?sslmode=verify-full&password_file=/etc/keelson/db-password
 
 # Writes are refused when the current keys reach this size. The default is 2 GiB.
