@@ -22,6 +22,11 @@ func RepairAdvice(path string) string {
 	return "either the directory was copied while keelson was running, as by tar or rsync, or its files are damaged; to recover what is intact, run: " + RepairCommand(path)
 }
 
+// MissingFileAdvice is for a database whose WAL or journal is gone. A repair gives up its writes, so it comes last.
+func MissingFileAdvice(path string) string {
+	return "put the file back, or restore a backup that has those writes (docs/restore.md); otherwise run: " + RepairCommand(path)
+}
+
 // BumpCommand is RepairCommand for a loss that has left no trace in the files.
 func BumpCommand(path string) string {
 	return fmt.Sprintf("%s --bump-revision=%d", RepairCommand(path), bump.Restore)

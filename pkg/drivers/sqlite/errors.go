@@ -39,7 +39,7 @@ func (l *Log) advise(err error, copied bool) error {
 	case copied: // l.path is temporary
 		return advice.Hint(err, hints.RepairCopy)
 	case errors.Is(err, sqlitefile.ErrMissing):
-		return advice.Hint(err, "; put the file back, or restore a backup that has those writes (docs/restore.md); otherwise run: %s", hints.RepairCommand(l.path))
+		return advice.Hint(err, "; %s", hints.MissingFileAdvice(l.path))
 	}
 	return advice.Hint(err, "; %s", hints.RepairAdvice(l.path))
 }
