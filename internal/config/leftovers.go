@@ -78,7 +78,7 @@ var emptyMatters = map[string][]string{
 
 // emptyEffects says what follows from the defaults that can do the most harm.
 var emptyEffects = map[string]string{
-	"datastore":            "keelson uses SQLite in --data-dir",
+	"datastore":            "keelson uses SQLite in the data directory",
 	"data-dir":             "the data directory is in the working directory",
 	"backup-encrypt-to":    "backups are NOT encrypted",
 	"trusted-ca-file":      "clients need NO certificate",

@@ -14,10 +14,12 @@ import (
 // and has to start in order to rotate it.
 func (s *settings) checkNewToken() error {
 	path, dir := s.Cluster.TokenFile, s.place.Directory()
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || dir == "" || registry.IsNode(dir) { // a pipe says it once
+	info, _ := os.Stat(path) // the start reports an unusable file
+
+	if info == nil || !info.Mode().IsRegular() || dir == "" || registry.IsNode(dir) { // a pipe says it once
 		return nil
 	}
-	text, _ := smallfile.Read(path, smallfile.MaxText) // the start reports an unusable file
+	text, _ := smallfile.Read(path, smallfile.MaxText)
 	if tokens, _ := jointoken.Parse(text); slices.ContainsFunc(tokens, jointoken.IsReference) {
 		return fmt.Errorf("--token-file %s has a path or an unexpanded reference to a secret, which anyone could guess: "+
 			"put the output of keelson token there. If a cluster runs with this token, rotate it first (docs/maintenance.md)", path)
