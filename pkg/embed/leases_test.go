@@ -94,7 +94,8 @@ func TestExpiryReturns(t *testing.T) {
 	server, _ := start(t, s.cfg)
 	s.exec(t, "CREATE FUNCTION back() RETURNS trigger LANGUAGE plpgsql AS "+
 		"'BEGIN INSERT INTO keelson.renewal VALUES (1, now(), true); RETURN NULL; END'",
-		"CREATE TRIGGER back AFTER INSERT ON keelson.log EXECUTE FUNCTION back()")
+		"CREATE TRIGGER back AFTER INSERT ON keelson.log FOR EACH ROW "+
+			"WHEN (get_byte(NEW.header, 1) = 3) EXECUTE FUNCTION back()") // only the grant: the server writes records of its own
 	leases := clientv3.RetryLeaseClient(clientOf(t, server))
 	testaid.Must(t, errorOf(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 3600})))
 	expired, err := sharedOf(server.backend.newest().data).ExpiredLeases(t.Context())
