@@ -68,7 +68,8 @@ func (s *ServerFlags) Add(f *pflag.FlagSet) {
 // AddWithEndpoints is Add for a command that needs a running server. It sets Endpoints.
 func (s *ServerFlags) AddWithEndpoints(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.StringSliceVar(&s.Endpoints, "endpoints", nil, "client `URLs` of the server (default: the installed service, or another keelson on this machine)")
+	f.StringSliceVar(&s.Endpoints, "endpoints", nil,
+		"client `URLs` of the server (default: the installed service, or another keelson on this machine)")
 	AddAlias(f, "from", "endpoints")
 	ConnectionFlags.Add(f, "endpoints", "from")
 	s.Add(f)

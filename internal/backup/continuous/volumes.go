@@ -61,7 +61,8 @@ func (b *Backup) CheckMounted(ctx context.Context, h system.Host, dataDir string
 	}
 	holder, err := b.holder(ctx, "")
 	if now, last := homeOf(h, dataDir), holder.Home; now.is(last) && last.Mount != "" && len(now.Mount) < len(last.Mount) {
-		return fmt.Errorf("the data was on a volume at %s, which is not mounted: mount it, or, if it is lost, run keelson restore %s --data-dir=%s", last.Mount,
+		return fmt.Errorf("the data was on a volume at %s, which is not mounted: "+
+			"mount it, or, if it is lost, run keelson restore %s --data-dir=%s", last.Mount,
 			shellquote.Path(fmt.Sprint(b.bucket)), shellquote.Word(now.Dir))
 	}
 	return err

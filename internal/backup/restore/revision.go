@@ -115,6 +115,7 @@ func (j *Job) reserve(ctx context.Context, src *continuous.Source) (int64, *cont
 // apart cannot use the clock, so without that, a second restore of the snapshot would repeat the revisions of the first.
 func withPendingRaise(src snapshot.Source) snapshot.Source {
 	at := src.State().Revision + 1
-	put := eventlog.Record{Kind: eventlog.KindPut, Revision: eventlog.Revision{Main: at}, Key: []byte(bump.Key), CreateRevision: at, Version: 1}
+	revision := eventlog.Revision{Main: at}
+	put := eventlog.Record{Kind: eventlog.KindPut, Revision: revision, Key: []byte(bump.Key), CreateRevision: at, Version: 1}
 	return extended{src, []eventlog.Record{put}}
 }

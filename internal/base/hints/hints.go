@@ -36,4 +36,5 @@ const (
 )
 
 // PlaintextDatabase follows the error of a database that offers no TLS. Its argument is the URL's parameter that accepts this.
-const PlaintextDatabase = ": turn TLS on in the database. To send all data unencrypted, add %s to its URL, or --allow-plaintext in kine mode"
+const PlaintextDatabase = ": turn TLS on in the database. " +
+	"To send all data unencrypted, add %s to its URL, or --allow-plaintext in kine mode"

@@ -84,7 +84,8 @@ const EtcdWAL Hint = ": import that data with keelson import, or name another di
 
 // MoveWAL is for a log at from that the settings expect at to.
 func MoveWAL(from, to string) Hint {
-	return Hint(": remove the flag, or stop the node and move the log: mv " + shellquote.Path(from) + " " + shellquote.Path(filepath.Dir(to)+"/"))
+	move := "mv " + shellquote.Path(from) + " " + shellquote.Path(filepath.Dir(to)+"/")
+	return Hint(": remove the flag, or stop the node and move the log: " + move)
 }
 
 // LinkedWAL is for a log of which only the link was moved.

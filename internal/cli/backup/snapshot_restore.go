@@ -62,7 +62,8 @@ func newRestore(environ []string) *cobra.Command {
 					shellquote.Path(args[0]))
 			}
 			if service, _ := installed.Find(h.Files(), ""); service != nil && !r.data.Changed() && !r.DryRun {
-				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: to restore the service, run keelson restore %s", to, shellquote.Path(args[0]))
+				cli.Warnf(cmd, "this restores into %s, which the installed service does not use: "+
+					"to restore the service, run keelson restore %s", to, shellquote.Path(args[0]))
 			}
 			ctx, stop := cli.Interruptible(cmd)
 			defer stop()
