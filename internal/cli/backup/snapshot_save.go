@@ -30,6 +30,16 @@ type saveCommand struct {
 	server  cli.ServerFlags
 	force   bool
 	offline bool
+	output  string
+}
+
+// saveReport is the JSON output.
+type saveReport struct {
+	Path     string `json:"path"`
+	Source   string `json:"source"`
+	Revision int64  `json:"revision,omitempty"`
+	Size     int64  `json:"size_bytes"`
+	Changed  bool   `json:"changed"` // always, since a save writes the file or fails
 }
 
 func newSave(environ []string) *cobra.Command {
@@ -60,6 +70,8 @@ func newSave(environ []string) *cobra.Command {
 	s.data = cli.AddDataFlags(cmd)
 	cmd.Flags().BoolVar(&s.offline, "offline", false, "read the data without a server: that of the installed service, or the location set by the server's environment variables")
 	cmd.Flags().BoolVar(&s.force, "force", false, "replace an existing file")
+	cli.AddOutput(cmd, &s.output, "simple")
+	cli.AddWriteOut(cmd)
 	return cmd
 }
 
@@ -107,8 +119,28 @@ func (s *saveCommand) fromServer(ctx context.Context, cmd *cobra.Command, enviro
 	if err != nil {
 		return copying.Interrupted(ctx, err, file)
 	}
+	if s.output == "json" {
+		revision, err := revisionOf(ctx, cmd, file)
+		if err != nil {
+			cli.Warnf(cmd, "the snapshot is saved, but its revision cannot be read: %v", err)
+		}
+		return printSaved(cmd, file, s.server.Endpoints[0], revision, size)
+	}
 	cli.Printf(cmd, "saved %s: %s from %s, version %s; %s", file, printable.Bytes(size), s.server.Endpoints[0], version, time.Since(began).Round(10*time.Millisecond))
 	return nil
+}
+
+// revisionOf reads the file, because a server does not say at which revision it has made a snapshot.
+func revisionOf(ctx context.Context, cmd *cobra.Command, file string) (int64, error) {
+	src, err := cli.VerifyPath(ctx, cmd, file)
+	if err != nil {
+		return 0, err
+	}
+	return src.State().Revision, src.Close()
+}
+
+func printSaved(cmd *cobra.Command, file, source string, revision, size int64) error {
+	return cli.PrintJSON(cmd, saveReport{Path: cli.Absolute(file), Source: source, Revision: revision, Size: size, Changed: true})
 }
 
 // fromData saves keelson's data without a server.
@@ -116,6 +148,9 @@ func (s *saveCommand) fromData(ctx context.Context, cmd *cobra.Command, from cli
 	count, size, err := writeData(ctx, cmd, from, file, s.force, cli.QuietLogger(cmd))
 	if err != nil {
 		return copying.Interrupted(ctx, err, file)
+	}
+	if s.output == "json" {
+		return printSaved(cmd, file, from.String(), count.State.Revision, size)
 	}
 	cli.Printf(cmd, "saved %s: %s from %s: revision %d, compacted %d, %s",
 		file, printable.Bytes(size), from, count.State.Revision, count.State.Compacted, count)
