@@ -141,3 +141,9 @@ func Empty(dir string) error {
 	}
 	return nil
 }
+
+// IsEmpty reports whether Empty would change nothing.
+func IsEmpty(dir string) bool {
+	has := func(name string) bool { return !layout.Lacks(dir, name) }
+	return !slices.ContainsFunc(layout.RemovedByRejoin(), has) && memberfile.Load(dir).Former == 0
+}

@@ -27,7 +27,7 @@ type recovery struct {
 	*serverSettings
 	cmd                 *cobra.Command
 	selection           selection
-	rehearsal           string
+	rehearsal, output   string
 	yes, noCopy, rejoin bool
 	reset               bool // the command is keelson reset
 
@@ -35,6 +35,7 @@ type recovery struct {
 	old     copying.Replaced
 	foreign string // how the backup is not the server's own; empty if it is
 	kept    string // where the copy of old goes; empty if there is none
+	report  restoreReport
 }
 
 func newRecovery(environ []string) *cobra.Command {
@@ -54,6 +55,7 @@ func newRecovery(environ []string) *cobra.Command {
 	f.BoolVar(&r.noCopy, "no-copy", false, "keep no copy of the replaced data, so the restore cannot be undone")
 	f.BoolVar(&r.rejoin, "rejoin", false, "set this node's data aside, so that it joins the node that you have restored")
 	f.Int64Var(&r.NewRevision, "new-revision", 0, "with --initial-cluster, the `revision` that the restore of the first node printed")
+	cli.AddOutput(cmd, &r.output)
 	return r.command(environ)
 }
 
@@ -92,7 +94,10 @@ func (r *recovery) command(environ []string) *cobra.Command {
 		if err != nil && ctx.Err() != nil { // err would blame the backup or its storage
 			return fmt.Errorf("interrupted: to %s, run the command again", cmd.Name())
 		}
-		return err
+		if err != nil || r.output != "json" {
+			return err
+		}
+		return r.printJSON()
 	}
 	return cmd
 }
@@ -110,6 +115,8 @@ func (r *recovery) parse(source string) error {
 		return config.Usagef("--rejoin takes its data from the restored node: leave out the backup, --at and --to")
 	case r.data.Kind == cli.KindNone && (source == "" || r.Replace && !r.DryRun):
 		return errNoSettings
+	case r.output == "json" && r.Replace && !r.yes && !r.DryRun:
+		return errCannotAsk
 	case typed("to"):
 		r.to = cli.DataLocation(registry.Directory(cli.Absolute(r.rehearsal)))
 	default:
@@ -159,6 +166,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 		return err
 	}
 	r.foreign = r.foreignness(b)
+	r.report.Source, r.report.SourceRevision, r.report.Keys = b.Address, b.State().Revision, new(b.count.Keys)
 	r.printPlan(ctx, b)
 	if r.DryRun {
 		return r.concludeDryRun(b, errors.Is(running, datalog.ErrInUse))
@@ -166,6 +174,7 @@ func (r *recovery) run(ctx context.Context, source string) (err error) {
 	if err := r.change(ctx, b.count.Needs(), func() error { return r.write(ctx, b) }); err != nil {
 		return err
 	}
+	r.report.Changed, r.report.Revision = true, r.Result.Revision
 	r.printResult(b)
 	return nil
 }

@@ -70,13 +70,15 @@ func (r *recovery) emptyNode(ctx context.Context) error {
 	if !blank && r.old.Obstacle == "" && r.old.Revision > 1 && !registry.IsNode(r.to.Directory()) {
 		return fmt.Errorf("nothing was changed: %s has the data of a restore or of a single server: use --rejoin only on the other nodes", r.to)
 	}
-	cli.Printf(r.cmd, "Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))
+	r.announce("Empties:   %s\nCopy:      %s", r.to, cmp.Or(r.kept, "none"))
 	if r.DryRun {
 		return r.foreseeCopy(mvcc.State{})
 	}
+	r.report.Changed = r.kept != "" || !restore.IsEmpty(r.to.Directory())
 	err := r.change(ctx, mvcc.State{}, func() error { return restore.Empty(r.to.Directory()) })
 	if err == nil {
-		cli.Printf(r.cmd, "\nThis node is empty, and gets its data from the others.\nNext: once no node has the old data, start keelson%s on all of them.", r.how("start"))
+		r.note("\nThis node is empty, and gets its data from the others.")
+		r.note("Next: once no node has the old data, start keelson%s on all of them.", r.how("start"))
 	}
 	return err
 }

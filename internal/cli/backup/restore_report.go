@@ -20,12 +20,57 @@ import (
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/copying"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
+// restoreReport is the JSON output.
+type restoreReport struct {
+	Source         string   `json:"source,omitempty"`
+	SourceRevision int64    `json:"source_revision,omitempty"`
+	Keys           *int64   `json:"keys,omitempty"` // nil for --rejoin
+	Destination    string   `json:"destination,omitempty"`
+	Revision       int64    `json:"revision,omitempty"` // of the restored data
+	Copy           string   `json:"copy,omitempty"`     // of the replaced data
+	Notes          []string `json:"notes"`
+	Changed        bool     `json:"changed"`
+}
+
+var errCannotAsk = config.Usagef("-o json cannot ask: add --yes or --dry-run")
+
+func (r *recovery) printJSON() error {
+	report := r.report
+	report.Notes = append([]string{}, report.Notes...)
+	if r.To != nil {
+		report.Destination = r.to.String()
+	}
+	if report.Changed {
+		report.Copy = r.kept
+	}
+	return cli.PrintJSON(r.cmd, report)
+}
+
+// announce prints a part of the plan. With -o json it goes to stderr, so that a log still shows what was lost.
+func (r *recovery) announce(format string, args ...any) {
+	if r.output == "json" {
+		fmt.Fprintf(r.cmd.ErrOrStderr(), format+"\n", args...)
+		return
+	}
+	cli.Printf(r.cmd, format, args...)
+}
+
+// note prints a part of the result, or keeps it for the JSON output.
+func (r *recovery) note(format string, args ...any) {
+	if r.output == "json" {
+		r.report.Notes = append(r.report.Notes, strings.TrimSpace(fmt.Sprintf(format, args...)))
+		return
+	}
+	cli.Printf(r.cmd, format, args...)
+}
+
 func (r *recovery) printPlan(ctx context.Context, b *chosen) {
-	say := func(label, text string) { cli.Printf(r.cmd, "%-10s %s", label+":", text) }
+	say := func(label, text string) { r.announce("%-10s %s", label+":", text) }
 	state := fmt.Sprintf("revision %d, %s%s",
 		b.State().Revision, english.Plural(int(b.count.Keys), "key", ""), copying.AccountsOf(b.State()))
 	if !b.Time.IsZero() {
@@ -90,9 +135,9 @@ func (r *recovery) concludeDryRun(b *chosen, running bool) error {
 	case r.foreign != "":
 		verdict = "The backup can be restored, but it belongs to " + r.foreign + ". "
 	}
-	cli.Printf(r.cmd, "\n%sThis was a dry run, so nothing was changed.", verdict)
+	r.note("\n%sThis was a dry run, so nothing was changed.", verdict)
 	if running {
-		cli.Printf(r.cmd, "Before a real %s, stop every keelson server that uses this data%s.", r.cmd.Name(), r.how("stop"))
+		r.note("Before a real %s, stop every keelson server that uses this data%s.", r.cmd.Name(), r.how("stop"))
 	}
 	return nil
 }
@@ -131,6 +176,9 @@ func (r *recovery) confirm(ctx context.Context) error {
 	if r.yes || !r.Replace && r.foreign == "" {
 		return nil
 	}
+	if r.output == "json" { // a rehearsal asks only about a foreign backup, which parse cannot foresee
+		return errCannotAsk
+	}
 	if r.foreign != "" {
 		return confirm(ctx, r.cmd, "Restore the data of "+r.foreign+"?")
 	}
@@ -148,7 +196,7 @@ func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
 }
 
 func (r *recovery) printResult(b *chosen) {
-	say := func(format string, args ...any) { cli.Printf(r.cmd, format, args...) }
+	say := r.note
 	revision := r.Result.Revision
 	if r.reset {
 		say("\nThe store is empty, and begins a new lineage at revision %d.", revision)
