@@ -17,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cli/installed"
+	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 )
 
@@ -39,6 +40,18 @@ const examples = `  # Check the cluster and print the plan, then migrate
 type options struct {
 	back, dryRun, yes bool
 	timeout           time.Duration
+	output            string
+}
+
+// migrateReport is the JSON output.
+type migrateReport struct {
+	Target  string   `json:"target"` // keelson, etcd or sqlite
+	Size    int64    `json:"size_bytes"`
+	Nodes   []string `json:"nodes,omitempty"` // only if there are several
+	Steps   []string `json:"steps"`
+	Notes   []string `json:"notes"`
+	Copy    string   `json:"copy,omitempty"` // of the data that was replaced in keelson
+	Changed bool     `json:"changed"`
 }
 
 // Command returns keelson migrate.
@@ -53,10 +66,14 @@ func Command() *cobra.Command {
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "run the checks and print the plan, but change nothing")
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "maximum `time` to wait for the other nodes, or for a component to stop or start")
+	cli.AddOutput(cmd, &o.output)
 	return cmd
 }
 
 func run(cmd *cobra.Command, o options) error {
+	if o.output == "json" && !o.yes && !o.dryRun {
+		return config.Usagef("-o json cannot ask: add --yes or --dry-run")
+	}
 	h := cli.HostOf(cmd.Context())
 	if !h.OS().IsAdmin() {
 		return errors.New("migrate stops and starts services: run it as root")
@@ -83,6 +100,34 @@ func run(cmd *cobra.Command, o options) error {
 	if err != nil {
 		return explain(p, err)
 	}
+	if o.output == "json" {
+		return followAsJSON(cmd, p, o)
+	}
+	return follow(cmd, p, o)
+}
+
+// followAsJSON is follow with its text on stderr, where it still shows how far a failed run has come.
+func followAsJSON(cmd *cobra.Command, p *switchover.Plan, o options) error {
+	report := migrateReport{
+		Target: strings.ToLower(p.Datastore(!o.back)), Size: p.Bytes, Nodes: p.Nodes(),
+		Steps: []string{}, Notes: append([]string{}, p.Notes...),
+	}
+	for _, step := range p.Steps() {
+		report.Steps = append(report.Steps, step.Text)
+	}
+	stdout := cmd.OutOrStdout()
+	cmd.SetOut(cmd.ErrOrStderr())
+	err := follow(cmd, p, o)
+	cmd.SetOut(stdout)
+	if err != nil {
+		return err
+	}
+	report.Changed, report.Copy = len(report.Steps) > 0 && !o.dryRun, p.Kept
+	return cli.PrintJSON(cmd, report)
+}
+
+// follow prints the plan, asks, and carries it out.
+func follow(cmd *cobra.Command, p *switchover.Plan, o options) error {
 	target := p.Datastore(!o.back)
 	if len(p.Steps()) == 0 {
 		cli.Printf(cmd, "The cluster already runs on %s.", target)
@@ -100,7 +145,7 @@ func run(cmd *cobra.Command, o options) error {
 	defer stop()
 	cli.HostOf(ctx).Signals().Ignore(syscall.SIGPIPE) // a dropped ssh session or an interrupted tee must not leave the API down
 	began := time.Now()
-	err = p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) })
+	err := p.Run(ctx, func(step string) { cli.Printf(cmd, "%4.0f s  %s", time.Since(began).Seconds(), step) })
 	if p.Kept != "" {
 		cli.Printf(cmd, "keelson's history has restarted. To undelete older objects, add --from=%s, or else delete that copy.",
 			shellquote.Word(p.Kept))
