@@ -30,9 +30,10 @@ var activities = map[string]string{
 	"status": "reports connects", "version": "reports", "token": "", "kine": "",
 	"member list": "reports connects", "member remove": "changes connects", "member leave": "changes connects",
 
-	"reset": "changes opens", "restore": "changes opens", "repair": "changes opens", "check": "reports connects opens",
-	"migrate": "changes", "join": "changes reports", "import": "changes connects", "export": "changes connects", "verify": "reports",
-	"snapshot list": "reports opens", "snapshot status": "reports", "snapshot save": "connects opens",
+	"reset": "changes opens", "restore": "reports changes opens", "repair": "changes opens", "check": "reports connects opens",
+	"migrate": "changes reports", "join": "changes reports",
+	"import": "changes connects", "export": "changes connects", "verify": "reports",
+	"snapshot list": "reports opens", "snapshot status": "reports", "snapshot save": "reports connects opens",
 	"snapshot restore": "changes opens", "snapshot retire": "changes opens",
 
 	"tenant list": "reports connects", "tenant backup": "connects", "tenant delete": "changes connects",
