@@ -30,6 +30,18 @@ type Origin struct {
 	Earlier      []string        `json:"earlier,omitempty"`           // the IDs that the data has had before; only for AskEarlier
 }
 
+// siteID tells independent stores apart, which the cluster ID does not. It is the ID of the backups, which is the
+// name of the data unless that is a copy of another site's disk. So it changes with a restore.
+func (p *Reporter) siteID(origin *Origin) string {
+	if origin != nil && origin.Series != "" {
+		return origin.Series
+	}
+	if p.DataName == nil {
+		return ""
+	}
+	return p.DataName()
+}
+
 // AskEarlier returns the IDs that the data with this ID has had before, according to the other nodes.
 func (p *Reporter) AskEarlier(ctx context.Context, series string) (all []string) {
 	for _, peer := range p.askSettings(ctx) {

@@ -159,9 +159,10 @@ func (r *Report) judgeProtection() {
 
 // hideLocations removes what a tenant must not learn.
 func (r *Report) hideLocations() {
+	r.SiteID = ""
 	for i, n := range r.Nodes {
 		r.Nodes[i].Origin, r.Nodes[i].Largest, r.Nodes[i].ExpiringClient, r.Nodes[i].RefusedClient = nil, nil, nil, nil
-		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys = "", nil
+		r.Nodes[i].HeartbeatError, r.Nodes[i].Keys, r.Nodes[i].Hostname = "", nil, ""
 		r.Nodes[i].LockedOut, r.Nodes[i].APIServers, r.Nodes[i].LockoutRisk = false, nil, ""
 		r.Nodes[i].Settings, r.Nodes[i].JustStarted = nil, false
 		if n.LostSocket != "" {

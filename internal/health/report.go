@@ -45,7 +45,8 @@ type Report struct {
 	Time      time.Time `json:"time"`
 	Datastore string    `json:"datastore,omitempty"`
 	ClusterID string    `json:"cluster_id,omitempty"`
-	Via       string    `json:"via,omitempty"` // ID of the node that has answered
+	SiteID    string    `json:"site_id,omitempty"` // see Reporter.siteID; hidden from tenants
+	Via       string    `json:"via,omitempty"`     // ID of the node that has answered
 
 	// Tolerates is how many more servers may fail; nil if that is unknown.
 	Tolerates *int `json:"tolerates_failures,omitempty"`
@@ -62,6 +63,7 @@ type Node struct {
 	ID         string   `json:"id,omitempty"`
 	Name       string   `json:"name,omitempty"`
 	Host       string   `json:"host,omitempty"`     // of an instance
+	Hostname   string   `json:"hostname,omitempty"` // of any server; unlike Host, no part of its Label; hidden from tenants
 	Endpoint   string   `json:"endpoint,omitempty"` // where the client has asked it, if it has
 	PeerURLs   []string `json:"peer_urls,omitempty"`
 	ClientURLs []string `json:"client_urls,omitempty"`

@@ -78,7 +78,8 @@ func share(ctx context.Context, fraction float64) (context.Context, context.Canc
 type Reporter struct {
 	Datastore  string
 	ClusterID  func() uint64
-	Self       Node // its ID, name, URLs and role
+	DataName   func() string // driver.Log.Name without I/O, or "" while it is unknown; may be nil
+	Self       Node          // its ID, name, URLs and role
 	Metrics    prometheus.Gatherer
 	Fence      func(context.Context) error   // of a linearizable read
 	CheckFiles func() error                  // loads the certificate and token files; may be nil
@@ -221,6 +222,7 @@ func (p *Reporter) gather(ctx context.Context, alone bool, user string) (*Report
 	if r.Nodes = append(r.Nodes, self); !alone {
 		r.Users = metrics.usages(user)
 	}
+	r.SiteID = p.siteID(self.Origin)
 	if user != "" {
 		r.hideLocations()
 	}

@@ -38,6 +38,9 @@ func (r *Report) Summary() []Line {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Role == Lessor }); i >= 0 {
 		lines = append(lines, Line{"Lessor", r.Nodes[i].Label() + " expires leases and makes the backups"})
 	}
+	if r.SiteID != "" {
+		lines = append(lines, Line{"Site", r.SiteID})
+	}
 	return append(append(lines, Line{"Last backup", r.backupAge()}), r.reach()...)
 }
 
@@ -155,7 +158,11 @@ func (r *Report) Text() string {
 	var b strings.Builder
 	if via := r.Node(r.Via); via != nil {
 		store := strings.TrimSpace(cmp.Or(r.Datastore, "server") + " " + r.ClusterID)
-		fmt.Fprintf(&b, "%s, as seen from %s\n\n", printable.Line(store), printable.Line(inSentence(via.Label())))
+		server := inSentence(via.Label())
+		if via.Label() == defaultName && via.Hostname != "" {
+			server += " on " + via.Hostname
+		}
+		fmt.Fprintf(&b, "%s, as seen from %s\n\n", printable.Line(store), printable.Line(server))
 	}
 	rows := [][]string{{"NAME", "ROLE", "STATE", "LAG", "VERSION", "SIZE", "FREE DISK"}}
 	for _, n := range r.Nodes {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
@@ -39,6 +40,8 @@ type generation struct {
 	failed chan error // why it cannot go on; has room for one
 
 	purger *purger.Purger
+
+	name atomic.Value // a string: driver.Log.Name, once learnName has it
 
 	// Each group is one step of the stop. They are nil until run.
 	watching, working, storing *jobs.Group

@@ -111,7 +111,7 @@ func (s *Server) lockoutRisk() string {
 
 // describeProtection adds the facts that no metric has.
 func (s *Server) describeProtection(n *health.Node) {
-	n.Protection = s.reportProtection()
+	n.Protection, n.Hostname = s.reportProtection(), s.set.Host.Name()
 	s.describeSpace(n)
 	n.ExpiringClient, n.RefusedClient = s.expiringClient(), s.refusedClient()
 	n.LockedOut = s.api.LocksOutAPIServer()

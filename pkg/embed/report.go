@@ -22,8 +22,8 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	p := &health.Reporter{
 		Datastore: "sqlite", ClusterID: b.clusterID.Load, Metrics: metrics, Fence: b.confirm, CheckFiles: s.CheckCertificates,
 		Dirs: []string{s.set.place.Directory(), s.set.Cluster.WALDir}, Refusal: s.certificateRefusal, Describe: s.describeProtection,
-		Progress: b.progress,
-		Self:     health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
+		Progress: b.progress, DataName: b.dataName,
+		Self: health.Node{ID: health.FormatID(b.memberID), Name: s.set.Name, ClientURLs: s.advertise, Role: health.Single},
 	}
 	p.Acknowledge = func(ctx context.Context) {
 		s.set.backups.Acknowledge(ctx)

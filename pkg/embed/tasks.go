@@ -51,6 +51,7 @@ func (g *generation) run() {
 		jobs.Loop(jobs.Supervise, g.watchData),
 		jobs.Loop(jobs.Purge, g.purger.Run),
 		jobs.Loop(jobs.Lineage, g.finishRaise),
+		jobs.Loop(jobs.Lineage, g.learnName).If(g.backend.node == nil),
 		jobs.Loop(jobs.StuckDuties, g.judgeDuties),
 		jobs.Fallible(jobs.LeaseClaim, g.expireLeases),
 		jobs.Fallible(jobs.Follow, func(ctx context.Context) error { return g.data.Follow(ctx, g.store.Notify) }),
