@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
@@ -50,7 +51,8 @@ func TestDisabledActions(t *testing.T) {
 		}
 		return err
 	})
-	promote(c)
+	testaid.Must(t, memberfile.Invite(c.endsAsRemoved().cfg.DataDir, 0))
+	promote(c.start())
 
 	listed := c.url()
 	c.halt()

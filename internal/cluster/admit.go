@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -18,6 +20,7 @@ import (
 func (n *Node) serveJoin(s grpc.ServiceRegistrar) {
 	methods := []grpc.MethodDesc{
 		raftpeer.Method(methodDescribe, n.describe), raftpeer.Method(methodAdd, n.addNewcomer), raftpeer.Method(methodPromote, n.promoteNewcomer),
+		raftpeer.Method(methodAsk, n.answerRemoved), raftpeer.Method(methodResize, n.resize),
 	}
 	if n.set.TokenFile != "" { // for a Visitor
 		remove := func(ctx context.Context, p profile) (profile, error) { return profile{}, n.RemoveMember(ctx, p.ID) }
@@ -55,6 +58,7 @@ func (n *Node) profile() profile {
 	}
 	p.Process, p.History, p.KnowsNonvoters = n.process, n.History(), true
 	p.Ready, p.Size = n.WaitsFor() == "", n.set.ClusterSize
+	p.Format, p.Facts, p.Outage = roster.Format, n.facts, n.rivals.outage()
 	detours := n.relocator.current()
 	p.MovedTo, p.Callers = detours[p.ID], detours.addresses()
 	return p
@@ -75,8 +79,15 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 	if err != nil {
 		return profile{}, err
 	}
-	n.admitting.Lock()
-	defer n.admitting.Unlock()
+	p.PeerURLs = urls
+	r, unlock, err := n.registrar.lock(ctx, func(m clusterspec.Member) bool { return sharePeerURL(m.PeerURLs, urls) })
+	defer unlock()
+	if err != nil {
+		return profile{}, err
+	}
+	if r.Format > p.Format {
+		return profile{}, errors.New("this node is an older keelson than the cluster's members, and must be upgraded")
+	}
 	// The call back shows that the cluster can reach the newcomer, and that no running member is
 	// removed because a second machine claims its URL.
 	for _, u := range urls {
@@ -92,19 +103,69 @@ func (n *Node) addNewcomer(ctx context.Context, p profile) (profile, error) {
 		return profile{}, err
 	}
 	// The ID depends on the process, so a repeated request changes nothing.
-	learner := clusterspec.Member{ID: clusterspec.HashID(p.Process), PeerURLs: urls, Learner: true}
-	if _, added := log.Members().Member(learner.ID); !added {
-		if learner.Nonvoter, err = n.departures.readmit(ctx, p, learner); err != nil {
-			return profile{}, err
+	id := clusterspec.HashID(p.Process)
+	if _, added := log.Members().Member(id); !added {
+		claim, refusal, err := n.judge(ctx, r, p)
+		if err != nil || refusal.Refusal != "" {
+			return refusal, err
 		}
-		if err := n.removeFormer(ctx, learner); err != nil {
-			return profile{}, err
-		}
-		if err := log.AddMember(ctx, learner); err != nil {
+		if err := n.addLearner(ctx, r, id, p.applicant(), claim); err != nil {
 			return profile{}, err
 		}
 	}
-	return profile{Cluster: n.id.Cluster, ID: learner.ID, Members: log.Members().Members}, nil
+	return profile{Cluster: n.id.Cluster, ID: id, Members: log.Members().Members}, nil
+}
+
+func (p profile) applicant() roster.Applicant {
+	return roster.Applicant{Facts: p.Facts, Name: p.Name, PeerURLs: p.PeerURLs, Former: p.Former, Invited: p.Invited, Listed: p.Listed}
+}
+
+// answerRemoved tells a removed node whether it may join again, before it sets its data aside.
+func (n *Node) answerRemoved(ctx context.Context, p profile) (profile, error) {
+	if _, err := n.newest().Head(ctx); err != nil {
+		return profile{}, err
+	}
+	r, unlock, err := n.registrar.lock(ctx, nobody)
+	defer unlock()
+	if err != nil {
+		return profile{}, err
+	}
+	_, refusal, err := n.judge(ctx, r, p)
+	return refusal, err
+}
+
+// judge decides whether p may join, and records a refusal. claim is the record of a node that returns to its place.
+func (n *Node) judge(ctx context.Context, r roster.Roster, p profile) (claim roster.Machine, refusal profile, _ error) {
+	if !r.Exists() && p.Former != 0 {
+		return claim, refusal, errors.New("the cluster decides that once all its members answer, and run this release")
+	}
+	claim, why := n.observe(r).Admit(p.applicant())
+	if why == nil {
+		return claim, refusal, nil
+	}
+	m := r.Recognize(p.applicant())
+	return claim, profile{ID: m.ID, Refusal: why.Error(), ForGood: m.IsGone()}, n.newest().SetRoster(ctx, r.Refuse(m.ID))
+}
+
+// addLearner adds a node with a claim as a nonvoter: a retired machine that is switched on by accident must not become
+// necessary for a majority.
+func (n *Node) addLearner(ctx context.Context, r roster.Roster, id uint64, a roster.Applicant, claim roster.Machine) error {
+	learner := clusterspec.Member{ID: id, PeerURLs: a.PeerURLs, Learner: true, Nonvoter: claim.ID != 0}
+	former, err := n.findFormer(ctx, learner)
+	if err != nil {
+		return err
+	}
+	log := n.newest()
+	for _, m := range former {
+		a.Listed = a.Listed || r.Machine(m.ID).Listed
+		if err := n.removeMember(ctx, m.ID, r.MakeWay(m.ID, a, claim)); err != nil {
+			return fmt.Errorf("removing the former member %x: %w", m.ID, err)
+		}
+		r = log.Members().Roster
+		evidence := fmt.Sprintf("member %x has come back without its data: replacing it", m.ID)
+		n.cfg.Actions.Took(jobs.ReplaceMember, n.log.WithField("peer-urls", m.PeerURLs), evidence)
+	}
+	return log.AddLearner(ctx, learner, r.Add(id, a, claim))
 }
 
 // promoteNewcomer gives a learner that has caught up its vote.
@@ -119,32 +180,25 @@ func (n *Node) promoteNewcomer(ctx context.Context, p profile) (profile, error) 
 	return profile{}, nil
 }
 
-// removeFormer removes the member that learner replaces, unless learner could not be added then.
-func (n *Node) removeFormer(ctx context.Context, learner clusterspec.Member) error {
-	var former []clusterspec.Member
+// findFormer returns the members that learner replaces, or why it could not be added without them.
+func (n *Node) findFormer(ctx context.Context, learner clusterspec.Member) (former []clusterspec.Member, _ error) {
 	for _, m := range n.newest().Members().Members {
 		switch {
 		case sharePeerURL(m.PeerURLs, learner.PeerURLs):
 			former = append(former, m)
 		case m.Learner && !m.Nonvoter:
-			return fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x", m.PeerURLs, m.ID)
+			return nil, fmt.Errorf("nodes join one at a time, and %v is still a learner: if it is permanently gone, remove member %x",
+				m.PeerURLs, m.ID)
 		}
 	}
 	if len(former) == 0 {
-		return n.checkDeadVoters(ctx)
+		return nil, n.checkDeadVoters(ctx)
 	}
 	if !n.cfg.Actions.Allowed(jobs.ReplaceMember) {
-		return fmt.Errorf("member %x has this address, and --disable-actions has replace_member: run keelson member remove %[1]x on a member",
-			former[0].ID)
+		return nil, fmt.Errorf("member %x has this address, and --disable-actions has replace_member: "+
+			"run keelson member remove %[1]x on a member, and then keelson join here", former[0].ID)
 	}
-	for _, m := range former {
-		if err := n.removeMember(ctx, m.ID); err != nil {
-			return fmt.Errorf("removing the former member %x: %w", m.ID, err)
-		}
-		evidence := fmt.Sprintf("member %x has come back without its data: replacing it", m.ID)
-		n.cfg.Actions.Took(jobs.ReplaceMember, n.log.WithField("peer-urls", m.PeerURLs), evidence)
-	}
-	return nil
+	return former, nil
 }
 
 // checkDeadVoters lets a newcomer wait while voters that are down would pile up. It asks them,

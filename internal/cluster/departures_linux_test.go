@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -28,12 +30,9 @@ func (m *machine) register(machines ...*machine) {
 			return err
 		})
 	}
-	m.do("reading the links", func(ctx context.Context, client *clientv3.Client) error {
-		links, err := client.Get(ctx, ".keelson/nodes/", clientv3.WithPrefix())
-		if err == nil && links.Count < int64(len(machines)) {
-			return errors.New("the leader has not seen all Nodes")
-		}
-		return err
+	testaid.Eventually(m.t, "the leader has seen all Nodes", func() bool {
+		hasNoNode := func(o roster.Machine) bool { return o.Node.Name == "" }
+		return len(slices.DeleteFunc(m.resize(0).Machines, hasNoNode)) >= len(machines)
 	})
 }
 
@@ -172,7 +171,7 @@ func TestReplacedMachineStaysOut(t *testing.T) {
 	a.start().serves().put("key")
 	ids := oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
 	a.register(a, b, c)
-	d.cfg.Cluster.ClusterSize = 3
+	a.resize(3)
 	d.join(a).start().serves().register(all...)
 	a.shows("4 voters, which is 1 more", "by the order of joining")
 	a.unregister(c)
@@ -203,9 +202,13 @@ func TestSurplusVoter(t *testing.T) {
 	b.cfg.Cluster.ClusterSize = 2
 	ids := oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
 	a.shows("3 voters, which is 1 more")
-	b.cfg.Cluster.ClusterSize = 3
-	b.start().serves()
+	a.resize(3)
 	a.shows("can lose 1 node", "!more than")
+	b.start().serves() // its old setting is no change
+	a.awaitSize(3)
+	b.cfg.Cluster.ClusterSize = 4
+	b.start().serves()
+	a.shows("3 members, but its size is 4")
 	b.cfg.Cluster.ClusterSize = 2
 	b.start().serves()
 	a.shows("3 voters, which is 1 more")

@@ -8,6 +8,7 @@
 // # The packages of a cluster
 //
 //	clusterspec, memberfile     the members, and the machine on which a node has been one
+//	roster                      the size, and the machines that have left
 //	join, jointoken, departure  adding, replacing and retiring machines
 //	raftpeer                    the transport of pkg/raftlog
 //	forward, ticket             passing writes to the leader, exactly once
@@ -21,7 +22,7 @@
 // before its cluster takes over the leader's settings itself, and starts again (join/grow.go).
 //
 // A server recovers a cluster only while keelson join --recover holds a lock (memberfile.Request). internal/cluster/recovered.go decides
-// what happens when it meets the old cluster.
+// what happens when it meets the old cluster, and superseded.go when an old node boots.
 //
 // A leader keeps its role by making progress: internal/cluster/slowleader lets a follower take over if it would commit much faster. The
 // same holds for its duties, and for those of the lessor on a shared database. If one stays stuck, every server tries a small piece of

@@ -83,6 +83,9 @@ func (n *Node) force(ctx context.Context, opt raftlog.Options) error {
 	if err := os.RemoveAll(filepath.Join(n.dir, layout.Removed)); err != nil { // the write below syncs the directory
 		return err
 	}
+	if err := memberfile.Retire(n.dir, ""); err != nil {
+		return err
+	}
 	n.warnOfOldPeerURLs(members)
 	if err := recordForcing(n.dir, n.set.requested); err != nil || n.set.requested {
 		return errors.Join(err, durable.Sync(filepath.Dir(used)))

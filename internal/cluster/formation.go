@@ -101,9 +101,12 @@ func (f formation) join(members []profile) (plan, error) {
 		if m, ok := (raftlog.Members{Members: p.Members}).Member(p.Leader); ok && (leader.ID == 0 || p.ID == p.Leader) {
 			leader = m
 		}
+		if p.ID == p.Leader && len(p.MovedTo) > 0 { // the list gets its new address only when another member confirms that
+			leader.PeerURLs = p.MovedTo
+		}
 	}
 	if f.restores && f.size > 0 && len(running) >= f.size && !slices.ContainsFunc(members[0].Members, f.isSelf) {
-		return plan{}, fmt.Errorf("the cluster of %s already has %d running nodes: to add this one, raise its --cluster-size. "+
+		return plan{}, fmt.Errorf("the cluster of %s already has %d running nodes: to add this one, run keelson join, or raise its --cluster-size. "+
 			"To rehearse a restore, use keelson restore --to", members[0], len(running))
 	}
 	if leader.ID != 0 {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -33,7 +34,7 @@ func (c *settings) resolveJoin(name string) (string, error) {
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("--join: %w", err)
-	case c.ClusterSize < 0 || c.ClusterSize > maxCallers:
+	case c.ClusterSize < 0 || c.ClusterSize > roster.MaxSize:
 		return "", fmt.Errorf("--cluster-size %d: use the number of nodes, such as 3", c.ClusterSize)
 	case c.ClusterSize > 0 && len(join) == 0:
 		return "", errors.New("--cluster-size needs --join: give it a DNS name that resolves to all nodes, or all peer URLs")

@@ -23,6 +23,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/snapshot/remote"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -349,7 +350,8 @@ func TestJoinResumes(t *testing.T) {
 	stopHalfway := func() {
 		working := b.cfg.ListenClientURLs
 		b.cfg.ListenClientURLs = a.cfg.ListenClientURLs // in use, which shows only after the node was added
-		b.wipe().join(a).start()
+		testaid.Must(t, memberfile.Invite(b.wipe().cfg.DataDir, 0))
+		b.join(a).start()
 		testaid.Eventually(t, "the start fails", func() bool { return closed(b.ended) })
 		b.cfg.ListenClientURLs = working
 	}

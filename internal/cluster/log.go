@@ -128,7 +128,7 @@ func (l *nodeLog) Close() error {
 	}
 	l.mu.Unlock()
 	if errors.Is(l.Err(), eventlog.ErrRemoved) {
-		if err := (rejoiner{l.node}).recordRemoval(); err != nil {
+		if err := (rejoiner{l.node}).recordRemoval(l.Members()); err != nil {
 			l.node.log.WithError(err).Warn("cannot record that this node was removed: do not start it again with this data directory")
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/forward"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/store"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -47,11 +48,11 @@ func (n *Node) AddMember(ctx context.Context, peerURLs []string, learner bool) (
 	return member(m), memberStatus(n.newest().AddMember(ctx, m))
 }
 
-// RemoveMember implements server.Cluster.
-func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
+// dismiss removes a member that gets no replacement, and records r.
+func (n *Node) dismiss(ctx context.Context, id uint64, r roster.Roster) error {
 	log := n.newest()
 	alone := log.WitnessState(ctx, false).Alone
-	if err := n.removeMember(ctx, id); err != nil {
+	if err := n.removeMember(ctx, id, r); err != nil {
 		return err
 	}
 	// The witness may be lost, and the only member could not restart until witnessKeeper removes it.
@@ -61,11 +62,11 @@ func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
 	return nil
 }
 
-func (n *Node) removeMember(ctx context.Context, id uint64) error {
+func (n *Node) removeMember(ctx context.Context, id uint64, r roster.Roster) error {
 	if err := n.checkRelease(ctx, id); err != nil {
 		return memberStatus(err)
 	}
-	return memberStatus(n.newest().RemoveMember(ctx, id))
+	return memberStatus(n.newest().RemoveMember(ctx, id, r))
 }
 
 // checkRelease returns why the cluster cannot do without the vote of member id.

@@ -80,7 +80,7 @@ func (r *relocator) recordSeat() {
 	for _, m := range without(r.members.Members, n.id.Node) {
 		urls = append(urls, m.PeerURLs...)
 	}
-	if err := memberfile.Take(n.host, n.dir, urls); err != nil {
+	if err := memberfile.Take(n.host, n.dir, urls, r.members.Roster); err != nil {
 		n.log.WithError(err).Warn("cannot record the members' addresses; trying again at the next start")
 	}
 }

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -107,23 +106,10 @@ func TestDeadVoter(t *testing.T) {
 	a.start().serves().put("key")
 	a.enableUsers()
 	oneCluster("key", a, b.join(a).start().serves(), c.join(a).start())
-	const node = `{"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}, "status": {"addresses": [{"address": %q}]}}`
-	for _, m := range all[:3] {
-		a.do("creating a Node", func(ctx context.Context, client *clientv3.Client) error {
-			_, err := client.Put(ctx, "/registry/minions/"+m.ip, fmt.Sprintf(node, m.ip))
-			return err
-		})
-	}
+	a.register(all[:3]...)
 	c.halt()
 	d.join(a).start().waits("keelson member remove")
-	a.do("deleting the Node", func(ctx context.Context, client *clientv3.Client) error {
-		links, err := client.Get(ctx, ".keelson/nodes/", clientv3.WithPrefix())
-		if err != nil || links.Count < 3 {
-			return errors.Join(err, errors.New("the leader has not seen all Nodes"))
-		}
-		_, err = client.Delete(ctx, "/registry/minions/"+c.ip)
-		return err
-	})
+	a.unregister(c)
 	oneCluster("key", a, b, d)
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -141,15 +143,16 @@ func (n *Node) findCluster(ctx context.Context) error {
 	case hasData && !restored && !n.set.mayFound():
 		return errOwnData(n.dir)
 	}
-	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: n.self.PeerURLs, HasData: hasData, Founding: first, Backup: backupNone}}
+	c := &newcomer{self: n.application(0)}
+	c.self.HasData, c.self.Founding = hasData, first
 	if n.cfg.FindBackup != nil && !hasData {
 		c.self.Backup = backupUnknown
 	}
 	defer n.serveNewcomer(c)()
-	f := formation{self: c.self, dir: n.dir, restored: restored, restores: n.cfg.Restore != nil && !n.set.forAnyNode}
+	f := formation{self: c.self, dir: n.dir, restored: restored, restores: n.cfg.Restore != nil && !n.set.forAnyNode && !c.self.Invited}
 	f.targets = addresses(n.set.Join)
 	if n.set.mayFound() { // this node counts, and the others must be able to reach it
-		f.size, f.targets = n.set.ClusterSize, append(f.targets, addresses(n.self.PeerURLs)...)
+		f.size, f.targets = cmp.Or(n.invitation.List, n.set.ClusterSize), append(f.targets, addresses(n.self.PeerURLs)...)
 	}
 	began := time.Now()
 	if first {
@@ -163,6 +166,14 @@ func (n *Node) findCluster(ctx context.Context) error {
 		f.backupUnread = n.cfg.FindBackup != nil && time.Since(c.backupRead) > backupMemory
 		return n.form(ctx, c, &f, began)
 	})
+}
+
+// application is the profile of a node that is no member. former is the member that it has been, if it knows.
+func (n *Node) application(former uint64) profile {
+	return profile{
+		Process: rand.Text(), PeerURLs: n.self.PeerURLs, Name: n.self.Name, Format: roster.Format, Facts: n.facts, Backup: backupNone,
+		Former: former, Invited: n.invitation.Exists, Listed: n.invitation.List > 0,
+	}
 }
 
 // form is one attempt of findCluster: it observes, decides and acts.
@@ -201,6 +212,9 @@ func (n *Node) form(ctx context.Context, c *newcomer, f *formation, began time.T
 		added, err := n.callAny(ctx, next.leader.PeerURLs, methodAdd, f.self)
 		if err != nil {
 			return fmt.Errorf("the leader, which advertises %s, has not added this node: %w", strings.Join(next.leader.PeerURLs, ","), err)
+		}
+		if added.Refusal != "" {
+			return advice.Tag(rejoiner{n}.stayOut(added), errFinal)
 		}
 		n.id, n.joined = raftlog.Identity{Cluster: added.Cluster, Node: added.ID}, added.Members
 		n.log.Info("the cluster has added this node as a learner")
@@ -252,6 +266,7 @@ func (n *Node) resumeJoin(ctx context.Context) error {
 				return nil
 			}
 		}
-		return errors.Join(fmt.Errorf("this node was added to a cluster, but has no data yet, and no member lists it: if it was removed, or that cluster is gone, move %s aside and start again", n.dir), s.err())
+		return errors.Join(fmt.Errorf("this node was added to a cluster, but has no data yet, and no member lists it: "+
+			"if it was removed, or that cluster is gone, run keelson join --rejoin, or move %s aside and start again", n.dir), s.err())
 	})
 }

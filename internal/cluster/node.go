@@ -19,8 +19,10 @@ import (
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/backfill"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/cluster/snapshotlock"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
@@ -72,6 +74,9 @@ type Node struct {
 	relocator  *relocator
 	rivals     *rivals
 	departures departures
+	registrar  registrar
+	facts      roster.Facts
+	invitation memberfile.Invitation // at the start
 
 	neighbors    neighbors
 	notes        dutyNotes
@@ -85,7 +90,7 @@ type Node struct {
 	witness  witnessKeeper
 	backfill *backfill.Node // nil without ShareHistory
 
-	admitting iolock.Mutex // held by addNewcomer
+	admitting iolock.Mutex // held during each change of the roster
 
 	noRoom atomic.Bool // this node leads, and no majority of the nodes has room for writes
 

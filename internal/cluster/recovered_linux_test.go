@@ -4,17 +4,22 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -67,6 +72,22 @@ func (m *machine) sparesOldNodes() {
 	testaid.Eventually(m.t, "the old nodes are known", func() bool { return len(memberfile.LoadRecovery(m.cfg.DataDir).Spared) > 0 })
 }
 
+// anHourAgo is a clock for writes that makes each outage seem long.
+func anHourAgo() time.Time { return time.Now().Add(-time.Hour) }
+
+// servedThrough starts old nodes so that they look as if they had never been off: their last write follows the recovery.
+func servedThrough(machines ...*machine) {
+	for _, m := range machines {
+		m.start()
+	}
+	for _, m := range machines {
+		m.serves().put("newer")
+	}
+	for _, m := range machines {
+		m.start().serves()
+	}
+}
+
 // The majority serves when it meets the recovered node. It continues, and that node returns to it.
 func TestMistakenRecovery(t *testing.T) {
 	tier.Gate(t)
@@ -74,9 +95,7 @@ func TestMistakenRecovery(t *testing.T) {
 	a, b, c := newStoppedTrio(t)
 	a.recover().put("astray")
 	a.halt()
-	b.start()
-	c.start().serves().put("newer")
-	b.serves()
+	servedThrough(b, c)
 	a.start().serves()
 	const writes = `has \d+ writes? since then that .* has \d+ writes? after that revision`
 	a.shows("has found another cluster", writes, "--rejoin")
@@ -116,9 +135,7 @@ func TestLateAnswerOfOldMajority(t *testing.T) {
 	t.Parallel()
 	a, b, c := newStoppedTrio(t)
 	a.recover().halt()
-	b.start()
-	c.start().serves()
-	b.serves()
+	servedThrough(b, c)
 
 	var questions atomic.Int32
 	asked, ask := context.WithCancel(t.Context())
@@ -170,6 +187,66 @@ func TestRecoveryStopsReturningNodes(t *testing.T) {
 	a.halt()
 	c.recover()
 	oneCluster("newer", c, a.wipe().start().serves(), b.wipe().start())
+}
+
+// The old majority was off during a recovery, and learns of it from the recovered node or from its backup. It serves again
+// once the operator has chosen it.
+func TestOldMajorityWaitsForOperator(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	for _, informant := range []string{"peer", "backup"} {
+		t.Run(informant, func(t *testing.T) {
+			t.Parallel()
+			backups, all := t.TempDir(), newMachines(t, 3)
+			a, old := all[0], all[1:]
+			for _, m := range all {
+				if informant == "backup" {
+					m.cfg.Backup.Continuous = backups
+				}
+				m.cfg.Now = anHourAgo
+				m.cfg.Cluster.ClusterSize = 3
+				m.join(all...).start()
+			}
+			a.serves().put("k")
+			for _, m := range all {
+				if m.serves(); informant == "backup" {
+					testaid.Eventually(t, "the data has its record", func() bool { return lineage.Load(m.cfg.DataDir).Exists() })
+				}
+			}
+			for _, m := range all {
+				m.halt()
+			}
+			if a.recover(); informant == "backup" {
+				testaid.Eventually(t, "the backup knows", func() bool {
+					names, _ := lineage.List(t.Context(), objstore.Directory(backups), false) // the next try repeats it
+					records, _ := lineage.Read(t.Context(), objstore.Directory(backups), names, nil)
+					return slices.ContainsFunc(records, func(r lineage.Record) bool { return r.Recovery != nil })
+				})
+			}
+			a.halt()
+			for _, m := range old {
+				m.start()
+			}
+			if informant == "peer" {
+				old[0].serves()
+				old[1].serves()
+				a.start()
+			}
+			for _, m := range old {
+				m.refuses("its cluster was recovered while it was off")
+				if informant == "backup" && m.running.Load() != nil {
+					t.Errorf("%s has served", m.ip)
+				}
+				m.start().refuses("or delete")
+			}
+			a.halt()
+			for _, m := range old {
+				testaid.Must(t, os.Remove(filepath.Join(m.cfg.DataDir, layout.Claimed)))
+				m.start()
+			}
+			oneCluster("k", a.wipe().start(), old[0], old[1])
+		})
+	}
 }
 
 func TestInterruptedRecovery(t *testing.T) {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,17 +10,13 @@ import (
 	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/health"
-	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -38,10 +33,15 @@ import (
 // history, the purges and the identity of the backups stay in place, as when a follower receives a snapshot.
 
 // recordRemoval writes layout.Removed.
-func (r rejoiner) recordRemoval() error {
+func (r rejoiner) recordRemoval(ms raftlog.Members) error {
 	var text []byte
 	if r.set.automatic && r.set.tls.TrustedCAFile == "" { // with a CA, the members may never answer a node that is not one of them
 		text = []byte(layout.Unexplained)
+	}
+	if ms.Roster.Machine(r.id.Node).Left == roster.Declared { // it knows that even if the cluster is off at its next start
+		if err := memberfile.Retire(r.dir, departure.Why(roster.Declared)); err != nil {
+			return err
+		}
 	}
 	return durable.Write(filepath.Join(r.dir, layout.Removed), text)
 }
@@ -52,11 +52,7 @@ func checkRemoved(dir string) error {
 	if !layout.Inspect(dir).Removed {
 		return nil
 	}
-	marker := filepath.Join(dir, layout.Removed)
-	refusal := fmt.Errorf("%w. If the rest of the cluster is lost for good, run keelson join --recover here, or use --force-new-cluster. "+
-		"If a recovery has removed this node by mistake, stop the recovered node and keep its data, "+
-		"delete %s on each removed node, and start them", eventlog.ErrRemoved, marker)
-	return errors.Join(refusal, os.Truncate(marker, 0)) // the next start does not wait for an explanation
+	return errors.Join(eventlog.ErrRemoved, os.Truncate(filepath.Join(dir, layout.Removed), 0)) // the next start waits for no explanation
 }
 
 // rejoiner prepares the start of a removed node that may join again.
@@ -94,58 +90,63 @@ func (r rejoiner) prepare(ctx context.Context) (emptied bool, err error) {
 }
 
 // awaitConsent returns why this node stays out. Only the first start after the removal waits for the cluster's answer.
-func (r rejoiner) awaitConsent(ctx context.Context) (refusal error) {
-	waits := layout.AwaitsReason(r.dir)
+func (r rejoiner) awaitConsent(ctx context.Context) error {
+	retired := memberfile.Load(r.dir).Retired
+	waits := layout.AwaitsReason(r.dir) && retired == ""
+	var answer profile
+	var silence error
 	err := r.retry(ctx, func() error {
-		if refusal = r.ask(ctx); refusal != nil && waits && !errors.Is(refusal, departure.ErrStaysOut) {
+		if answer, silence = r.ask(ctx); silence != nil && waits {
 			return fmt.Errorf("this node was removed from the cluster, and joins again if a deleted Node was the reason. "+
-				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", refusal)
+				"Start the other nodes, or if they are lost for good, run keelson join --recover: %w", silence)
 		}
 		return nil
 	})
-	if err != nil || refusal == nil {
+	switch {
+	case err != nil:
 		return err
+	case silence != nil && retired != "":
+		return errors.Join(errStaysOut(retired), checkRemoved(r.dir))
+	case silence != nil:
+		return errors.Join(silence, checkRemoved(r.dir))
+	case answer.Refusal != "":
+		return errors.Join(r.stayOut(answer), checkRemoved(r.dir))
 	}
-	return errors.Join(refusal, checkRemoved(r.dir))
+	return nil
 }
 
-// ask applies the rule here, so that a node that stays out keeps its data. The leader checks again when it adds the node.
-func (r rejoiner) ask(ctx context.Context) error {
+// ask asks the leader first, so that a node that stays out keeps its data. The leader decides again when it adds the node.
+func (r rejoiner) ask(ctx context.Context) (answer profile, _ error) {
 	targets := addresses(slices.Concat(r.set.Join, memberfile.Load(r.dir).PeerURLs))
 	nodes := sight(ctx, r.Node, targets, profile{}).of(profile{Cluster: r.set.identity.Cluster}).nodes()
 	i := slices.IndexFunc(nodes, func(p profile) bool { return p.serves() && p.ID == p.Leader })
 	if i < 0 {
-		return errors.New("no leader answers")
+		return answer, errors.New("no leader answers")
 	}
-	links, err := departure.Read(ctx, r.dataAt(nodes[i].claimed()))
-	if err != nil {
-		return err
-	}
-	var all census
-	for _, p := range append(nodes, profile{Size: r.set.ClusterSize}) {
-		all.add(p, nil)
-	}
-	c := departure.Cluster{Members: nodes[i].Members, Sizes: func() []int { return all.sizes }}
-	return links.CheckReturn(c, clusterspec.Member{ID: r.set.identity.Node, PeerURLs: r.self.PeerURLs}, memberfile.IsHere(r.host, r.dir))
+	self := r.application(r.set.identity.Node)
+	self.Invited = false // that is for an empty node: this one may have the only copy of writes
+	return r.callAny(ctx, nodes[i].claimed(), methodAsk, self)
 }
 
-// dataAt returns the data of the member at peerURLs.
-func (n *Node) dataAt(peerURLs []string) departure.KV {
-	return func(ctx context.Context, r *pb.TxnRequest) (done *pb.TxnResponse, err error) {
-		err = fmt.Errorf("%q has no valid peer URL", peerURLs)
-		for _, address := range addresses(peerURLs) {
-			err = n.caller().Visit(address, address, func(conn *grpc.ClientConn) (err error) {
-				ctx, cancel := dialing.WithTimeout(health.AsNode(ctx), joinTimeout, address)
-				defer cancel()
-				done, err = pb.NewKVClient(conn).Txn(ctx, r)
-				return err
-			})
-			if err == nil {
-				break
-			}
-		}
-		return done, err
+// stayOut records the leader's refusal, and returns the error with which the node stops. An empty node never founds a cluster after that.
+func (r rejoiner) stayOut(answer profile) error {
+	refusal := errStaysOut(answer.Refusal)
+	if !answer.ForGood {
+		return refusal
 	}
+	if err := os.MkdirAll(r.dir, 0o700); err != nil {
+		return errors.Join(refusal, err)
+	}
+	if !r.set.known {
+		if err := memberfile.Return(r.dir, answer.ID); err != nil {
+			return errors.Join(refusal, err)
+		}
+	}
+	return errors.Join(refusal, memberfile.Retire(r.dir, answer.Refusal))
+}
+
+func errStaysOut(why string) error {
+	return advice.Tag(departure.ErrStaysOut.Errorf("this node stays out, because %s", why), eventlog.ErrRemoved)
 }
 
 // setAside can be repeated, until the node's identity goes with the Raft log.
@@ -171,8 +172,7 @@ func (r rejoiner) setAside() error {
 // join is findCluster for a node that has set its data aside. Whatever its settings say, it only joins.
 func (r rejoiner) join(ctx context.Context) error {
 	stored := memberfile.Load(r.dir)
-	c := &newcomer{self: profile{Process: rand.Text(), PeerURLs: r.self.PeerURLs, Backup: backupNone, Former: stored.Former}}
-	c.self.Size = r.set.ClusterSize
+	c := &newcomer{self: r.application(stored.Former)}
 	defer r.serveNewcomer(c)()
 	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}
 	began := time.Now()
@@ -181,6 +181,9 @@ func (r rejoiner) join(ctx context.Context) error {
 
 // finish deletes the old database of a node that has caught up. A purge would not reach it.
 func (r rejoiner) finish() {
+	if err := memberfile.EndInvitation(r.dir); err != nil {
+		r.log.WithError(err).Warn("cannot record that this node has joined; trying again at the next start")
+	}
 	if err := os.RemoveAll(filepath.Join(r.dir, layout.BeforeRejoin)); err != nil {
 		r.log.WithError(err).Warn("cannot delete the data from before this node rejoined; trying again at the next start")
 	}

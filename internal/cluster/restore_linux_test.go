@@ -40,6 +40,9 @@ func TestLostNodesReturn(t *testing.T) {
 	b.halt()
 	c.halt()
 	keelson(t, "restore", file, "--yes", "--data-dir="+a.wipe().cfg.DataDir, "--join="+a.url())
+	servedThrough(b, c)
+	b.halt()
+	c.halt()
 	a.join(a).start().serves()
 	b.start()
 	a.shows("has found another cluster")
@@ -55,4 +58,28 @@ func keelson(t *testing.T, args ...string) {
 	c.AddCommand(backup.Commands(nil)...)
 	c.SetArgs(args)
 	testaid.Must(t, c.ExecuteContext(t.Context()))
+}
+
+// TestRestoreOutranksSleepers: an old majority that was off during the restore stops, even if it has elected a leader first.
+func TestRestoreOutranksSleepers(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	all, file := newMachines(t, 3), filepath.Join(t.TempDir(), "backup.db")
+	a, b, c := all[0], all[1], all[2]
+	for _, m := range all {
+		m.cfg.Now = anHourAgo
+	}
+	a.start().serves().put("saved")
+	oneCluster("saved", a, b.join(a).start().serves(), c.join(a).start())
+	keelson(t, "snapshot", "save", "--endpoints="+a.cfg.ListenClientURLs[0], file)
+	b.halt()
+	c.halt()
+	keelson(t, "restore", file, "--yes", "--data-dir="+a.wipe().cfg.DataDir, "--join="+a.url())
+	b.start()
+	c.start().serves()
+	b.serves()
+	a.join(a).start()
+	b.refuses("recovered while it was off")
+	c.refuses("recovered while it was off")
+	a.serves().put("later")
 }

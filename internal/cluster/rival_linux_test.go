@@ -112,17 +112,17 @@ func TestStatusOfRivalAndMissingNode(t *testing.T) {
 		m.join(m).start().serves().put("k")
 	}
 	a.cfg.Cluster.ClusterSize = 2
-	a.join(a, b).start().serves().shows("has found another cluster", "has 1 member, but .* --cluster-size=2")
+	a.join(a, b).start().serves().shows("has found another cluster", "has 1 member, but its size is 2")
 	b.cfg.Cluster.ClusterSize = 2
 	oneCluster("k", a, b.wipe().join(a).start())
-	a.shows("follower", "!another cluster", "!--cluster-size")
+	a.shows("follower", "!another cluster", "!its size")
 
 	b.cfg.Cluster.ClusterSize = 3
 	b.start().serves()
-	a.shows("has 2 members, but .* --cluster-size=3")
+	a.shows("has 2 members, but its size is 3")
 	b.cfg.Cluster.ClusterSize = 2
 	b.start().serves()
-	a.shows("follower", "!not serving", "!--cluster-size")
+	a.shows("follower", "!not serving", "!its size")
 }
 
 // TestStatusOfEmptyRivalOfGrownCluster: the first two nodes start empty, and their --join omits the third.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/storage/driver"
@@ -46,6 +47,13 @@ type rivals struct {
 	strayAt  atomic.Pointer[time.Time] // when a node of another cluster last called
 	strayLog jobs.Limiter              // of such calls
 	claiming sync.Mutex                // held while layout.Claimed or layout.Recovery is written
+
+	// Of superseded.go. CheckRecoveries sets them, and all but the first two then belong to watchRecoveries.
+	lastWrite, started time.Time
+	unread             FindRecoveries // nil once all backup locations have answered
+	read               time.Time      // the last attempt
+	inBackups          []clusterspec.Side
+	settled            time.Time // of the newest recovery that does not stop this node
 }
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.
@@ -105,13 +113,14 @@ func (r *rivals) refuseStranger(ctx context.Context, method string, failed func(
 	return status.Error(codes.Unavailable, "this node has no other members: it may have lost its data")
 }
 
-// outranks reports whether this node was restored in place of the caller's cluster, which does not serve.
+// outranks reports whether this node was restored in place of the caller's cluster, which does not serve, or was off meanwhile.
 func (r *rivals) outranks(call context.Context) bool {
 	if !memberfile.Load(r.node.dir).Founder {
 		return false
 	}
-	callers := r.node.survey(call, raftpeer.CallerAddresses(call), introduction(r.profile(call))).members
-	return !slices.ContainsFunc(callers, func(p profile) bool { return p.Leader != 0 })
+	own := r.profile(call)
+	callers := r.node.survey(call, raftpeer.CallerAddresses(call), introduction(own)).members
+	return !slices.ContainsFunc(callers, func(p profile) bool { return p.Leader != 0 && !p.Outage.covers(own.Recovery) })
 }
 
 // claimed handles a call from a node of another cluster. Either this node has lost its data
@@ -155,6 +164,11 @@ func (r *rivals) giveWay(what string) error {
 }
 
 func (r *rivals) errClaimed(what string) error {
+	if strings.HasPrefix(what, superseded) {
+		return fmt.Errorf("%w: %s. To join that cluster, run keelson join --rejoin with its address, which keeps a copy of this data. "+
+			"To continue with this data instead, stop that cluster, and run keelson join --recover here, or delete %s on each old node",
+			driver.ErrConfig, what, filepath.Join(r.node.dir, layout.Claimed))
+	}
 	return fmt.Errorf("%w: %s. Either it started with an empty data directory, "+
 		"or you rescued or restored it and an old node has started again. "+
 		"Writes that it has taken are only in %s. To keep this node's cluster, as after a rescue, "+
@@ -177,13 +191,13 @@ func (r *rivals) checkClaimed() error {
 	return nil
 }
 
-// Formation returns --cluster-size, and the evidence of a rival cluster, if any, for keelson status.
-func (n *Node) Formation() (size int, rival string) {
-	_, rival = n.rivals.current()
+// Rival returns the evidence of a rival cluster, if any, for keelson status.
+func (n *Node) Rival() string {
+	_, rival := n.rivals.current()
 	if at := n.rivals.strayAt.Load(); rival == "" && at != nil && time.Since(*at) < 2*rivalPause {
-		rival = "that cluster counts it as a member"
+		return "that cluster counts it as a member"
 	}
-	return n.set.ClusterSize, rival
+	return rival
 }
 
 // alwaysAlone reports whether this node is the only member that its cluster has ever had.
@@ -212,7 +226,7 @@ func (r *rivals) watch(ctx context.Context) error {
 		switch at := slices.IndexFunc(found, isRival); {
 		case at < 0:
 			r.found.Store(nil)
-			if !r.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.set.ClusterSize {
+			if !r.alwaysAlone() && n.WaitsFor() == "" && len(own.Members) >= n.Size() {
 				pause = rareRivalPause
 			}
 		case r.alwaysAlone() && !memberfile.Load(n.dir).Founder && (!n.set.mayFound() || r.unwritten(ctx)):

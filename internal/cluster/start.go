@@ -11,6 +11,7 @@ import (
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
@@ -18,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/relay"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/cluster/witnessbucket"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/clusterid"
@@ -66,9 +68,12 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n := &Node{
 		set: set, host: cfg.Host, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
-		process: rand.Text(),
+		process: rand.Text(), facts: roster.Facts{Hardware: lineage.Hardware(cfg.Host, dir)}, invitation: memberfile.LoadInvitation(dir),
 	}
-	n.departures.node = n
+	if !set.SizeGenerated {
+		n.facts.Setting = set.ClusterSize
+	}
+	n.departures.node, n.registrar.node = n, n
 	n.relocator = newRelocator(n)
 	n.rivals = &rivals{node: n}
 	n.waitsFor.Store(new(waitsForLeader))

@@ -19,7 +19,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
@@ -32,11 +32,11 @@ const (
 
 	methodDescribe = "Describe" // every node, also one that has no cluster yet
 	methodAdd      = "Add"      // the leader
+	methodAsk      = "Ask"      // the leader; as Add, but it only answers
 	methodPromote  = "Promote"  // the leader
 	methodRemove   = "Remove"   // the leader
+	methodResize   = "Resize"   // the leader; it has the messages of roster.Method
 	methodSettings = "Settings" // every member
-
-	staysOutCode = codes.AlreadyExists // of methodAdd, for a removed node that may not return
 )
 
 // profile is what a node says about itself, both as request and as response.
@@ -45,7 +45,14 @@ type profile struct {
 	PeerURLs []string `json:"peerURLs,omitempty"`
 	Callers  []string `json:"callers,omitempty"` // addresses of the nodes that have called a newcomer, or of a member's detours
 
+	// Format is the newest roster that it reads. It stands for all else that a release has added to the protocol.
+	Format int          `json:"format,omitempty"`
+	Facts  roster.Facts `json:"facts,omitzero"`
+
 	// Of a node without a cluster.
+	Name     string `json:"name,omitempty"`
+	Invited  bool   `json:"invited,omitempty"` // see memberfile.Invitation
+	Listed   bool   `json:"listed,omitempty"`
 	HasData  bool   `json:"hasData,omitempty"`
 	Founding bool   `json:"founding,omitempty"`
 	Former   uint64 `json:"former,omitempty"` // see memberfile.Seat
@@ -68,6 +75,11 @@ type profile struct {
 
 	Revision int64                 `json:"revision,omitempty"`
 	Recovery *clusterspec.Recovery `json:"recovery,omitempty"`
+	Outage   outage                `json:"outage,omitzero"`
+
+	// Only in an answer that keeps a node out. ID is then its former member.
+	Refusal string `json:"refusal,omitempty"`
+	ForGood bool   `json:"forGood,omitempty"`
 
 	Settings map[string]string `json:"settings,omitempty"` // only in the answer of methodSettings
 }
@@ -132,9 +144,9 @@ func (n *Node) call(ctx context.Context, address, named, method string, request 
 	case err == nil || !remote:
 		return response, err
 	case s.Code() == codes.Unimplemented:
-		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for --join", address)
-	case s.Code() == staysOutCode:
-		return response, advice.Tag(fmt.Errorf("%s: %w", s.Message(), eventlog.ErrRemoved), errFinal)
+		return response, fmt.Errorf("%s is not a peer URL, or its keelson is too old for this request: upgrade it", address)
+	case errors.Is(err, rpctypes.ErrGRPCMemberNotFound):
+		return response, advice.Tag(fmt.Errorf("%s: %s", address, s.Message()), raftlog.ErrMemberNotFound)
 	case errors.Is(err, rpctypes.ErrGRPCUnhealthy):
 		return response, advice.Tag(fmt.Errorf("%s: %s", address, s.Message()), raftlog.ErrUnhealthy)
 	default:

@@ -5,15 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/sirupsen/logrus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/system"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
+	"github.com/keelson-io/keelson/internal/net/dialing"
 	"github.com/keelson-io/keelson/internal/net/listen"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -77,7 +83,10 @@ func (n *Node) readStored(view *clusterspec.View) profile {
 		view.Damage = err
 		return profile{Cluster: id.Cluster, ID: id.Node}
 	}
-	view.Known, view.Damage = in.LastPeers, in.Retired
+	view.Known, view.Damage, view.Written = in.LastPeers, in.Retired, in.Written
+	if file, err := os.Stat(filepath.Join(n.dir, layout.Database)); err == nil && view.Written.IsZero() {
+		view.Written = file.ModTime() // it has just taken the last entries of the Raft log
+	}
 	if m, listed := (raftlog.Members{Members: in.LastPeers}).Member(id.Node); listed {
 		view.Own = m
 	}
@@ -118,7 +127,6 @@ func (all sightings) describe(view *clusterspec.View, stored profile, own []stri
 		if i < len(others) {
 			view.Up = append(view.Up, p.ID)
 		}
-		view.Size = max(view.Size, p.Size)
 		view.Foreign = split || stored.ID != 0 && p.otherCluster(stored)
 		if p.ID == p.Leader {
 			view.Leader = clusterspec.Member{ID: p.ID, PeerURLs: p.claimed()}
@@ -190,19 +198,30 @@ func (v Visitor) State(ctx context.Context, peerURL string) (running, serving bo
 	return err == nil, p.serves()
 }
 
-// Data returns the leader's data, which has the records of the members.
-func (v Visitor) Data(leader clusterspec.Member) (departure.KV, error) {
+// Resize asks the leader for a change, if to has a size, and returns the roster as it was before. An older release has none.
+func (v Visitor) Resize(ctx context.Context, leader clusterspec.Member, to roster.Resize) (before roster.Roster, err error) {
 	n, err := v.node()
-	return n.dataAt(leader.PeerURLs), err
+	if err != nil {
+		return before, err
+	}
+	for _, address := range addresses(leader.PeerURLs) {
+		asking, cancel := dialing.WithTimeout(ctx, 3*joinTimeout, address)
+		err = n.caller().Call(asking, address, address, "/"+joinService+"/"+methodResize, to, &before)
+		cancel()
+		if err == nil || status.Code(err) == codes.Unimplemented {
+			return before, nil
+		}
+	}
+	return before, fmt.Errorf("the leader does not answer for the cluster's roster: %s", status.Convert(err).Message())
 }
 
-// Remove asks the leader to remove a member that is down.
+// Remove asks the leader to remove a member for good. It succeeds for a former one.
 func (v Visitor) Remove(ctx context.Context, leader clusterspec.Member, id uint64) error {
 	n, err := v.node()
 	if err != nil {
 		return err
 	}
-	if _, err := n.callAny(ctx, leader.PeerURLs, methodRemove, profile{ID: id}); err != nil {
+	if _, err := n.callAny(ctx, leader.PeerURLs, methodRemove, profile{ID: id}); err != nil && !errors.Is(err, raftlog.ErrMemberNotFound) {
 		return fmt.Errorf("removing member %x: %w", id, err)
 	}
 	return nil

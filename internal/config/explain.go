@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -15,7 +16,13 @@ import (
 func (c *Config) Embedded() embed.Config {
 	server := c.Server
 	server.Warnings = slices.Concat(server.Warnings, c.Warnings)
+	server.SizeGenerated = c.IsGenerated(generated.SizeKey)
 	return server
+}
+
+// IsGenerated reports whether a flag has its value from the generated settings.
+func (c *Config) IsGenerated(flag string) bool {
+	return c.ConfigFile != "" && strings.HasPrefix(c.origins[flag], generated.Path(c.ConfigFile))
 }
 
 // Judge returns all warnings about the loaded settings, as the server would log them.

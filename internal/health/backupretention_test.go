@@ -2,7 +2,6 @@ package health
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"testing"
@@ -50,15 +49,15 @@ func TestRetentionOfReturningNode(t *testing.T) {
 	before := protection.Kept{"a": {Count: 30}}
 	for name, c := range map[string]struct {
 		claims []uint64
-		err    error
+		known  bool
 		want   protection.Kept
 	}{
-		"it may return":  {[]uint64{0xa}, nil, before},
-		"it stays out":   {nil, nil, nil},
-		"nobody can say": {nil, errors.New("no data"), before},
+		"it may return":  {[]uint64{0xa}, true, before},
+		"it stays out":   {nil, true, nil},
+		"nobody can say": {nil, false, before},
 	} {
-		p := &Reporter{Claims: func(context.Context) ([]uint64, error) { return c.claims, c.err }}
-		if got := retentionsOf(p.mayReturn(t.Context(), before, nil), before); !maps.Equal(got, c.want) {
+		p := &Reporter{Claims: func() ([]uint64, bool) { return c.claims, c.known }}
+		if got := retentionsOf(p.mayReturn(before, nil), before); !maps.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

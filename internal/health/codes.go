@@ -94,6 +94,7 @@ const (
 	CodeTooFew       Code = "too-few"
 	CodeTooMany      Code = "too-many"
 	CodeClusterSize  Code = "cluster-size"
+	CodeKeptOut      Code = "kept-out"
 	CodeTwoVoters    Code = "two-voters"
 	CodeRival        Code = "rival"
 	CodeOtherHistory Code = "other-history"
@@ -333,16 +334,20 @@ var codeTable = []struct {
 			"Copy one node's `--token-file` to all others.", "cluster.md#the-token",
 		},
 		{
-			CodeTooFew, problem, "The cluster has fewer members than `--cluster-size`.",
-			"Start or add the missing nodes, or lower `--cluster-size`.", "join.md#add-or-replace-a-node",
+			CodeTooFew, problem, "The cluster has fewer members than its size.",
+			"Start or add the missing nodes, or run `keelson member resize`.", "join.md#add-or-replace-a-node",
 		},
 		{
 			CodeTooMany, problem, "The cluster has more voters than its size.",
-			"Remove the surplus members before you switch them off, or raise `--cluster-size`.", "join.md#the-size-of-a-cluster",
+			"Run `keelson member resize`, or remove the surplus members before you switch them off.", "join.md#the-size-of-a-cluster",
 		},
 		{
-			CodeClusterSize, warning, "The cluster has more voting members than a node's `--cluster-size`.",
+			CodeClusterSize, warning, "A node's `--cluster-size` is lower than the cluster's size.",
 			"Raise that setting, or nodes that lose their disks can start a second cluster.", "cluster.md#start-a-cluster",
+		},
+		{
+			CodeKeptOut, problem | warning, "A machine that has left has asked to join. That is a problem if it is a Node of Kubernetes.",
+			"Run `keelson join` on it, or switch it off and delete its Node.", "join.md#a-machine-that-stays-out",
 		},
 		{
 			CodeTwoVoters, warning, "The cluster has two voting nodes and no witness, so it stops when either fails.",

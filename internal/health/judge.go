@@ -10,7 +10,6 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/protection"
 	"github.com/keelson-io/keelson/internal/base/hints"
 	"github.com/keelson-io/keelson/internal/base/printable"
-	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/base/units"
 )
 
@@ -119,6 +118,7 @@ func (r *Report) judgeCluster() {
 	}
 	r.judgeTokens()
 	r.judgeFormation()
+	r.judgeMembers()
 	if r.judgeWitness() {
 		return
 	}
@@ -143,7 +143,7 @@ func (r *Report) judgeCluster() {
 	}
 }
 
-// judgeFormation finds a rival cluster, and members that are missing from the list.
+// judgeFormation finds a rival cluster.
 func (r *Report) judgeFormation() {
 	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return r.split(&n) }); i >= 0 {
 		other := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.History != 0 && n.History != r.Nodes[i].History })
@@ -161,62 +161,6 @@ func (r *Report) judgeFormation() {
 				`see "Undo a recovery" in docs/cluster-recovery.md.`
 		}
 	}
-	// A member list that is not confirmed may be incomplete.
-	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > len(r.Nodes) }); i >= 0 {
-		n := &r.Nodes[i]
-		r.add(CodeTooFew, n, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), n.Label(), n.ClusterSize),
-			"Start the missing nodes, or add them with keelson join. "+
-				"Without that command, a node that you have removed needs an empty data directory: move its old one aside. "+
-				"If the cluster was shrunk on purpose, restart one node after the other with a lower --cluster-size.")
-	}
-	for i := range r.Nodes {
-		if n := &r.Nodes[i]; n.Nonvoter && n.Serving {
-			r.add(CodeNoVote, n, n.Label()+" has no vote, because its Kubernetes Node was deleted, so it cannot stand in for a node that fails.",
-				"To keep the machine, restart its kubelet or k3s, which registers the Node again. "+
-					"It gets its vote back only while the cluster has fewer voters than its --cluster-size. "+
-					"To retire it, switch it off now, and run: keelson member remove "+n.ID)
-		}
-	}
-	r.judgeSize()
-}
-
-// judgeSize finds surplus voters, which can become necessary for a majority, and settings that a grown cluster has left behind.
-func (r *Report) judgeSize() {
-	voters, size := r.count((*Node).Votes), 0
-	var order []string
-	for _, n := range r.Nodes {
-		size, order = max(size, n.ClusterSize), append(order, n.Newest...)
-	}
-	// A node that does not answer may have the setting that counts, and has its own finding.
-	if size > 0 && voters > size && r.count(func(n *Node) bool { return n.Votes() && !n.Serving }) == 0 {
-		text := fmt.Sprintf("The cluster has %s, which is %d more than its --cluster-size=%d.", plural(voters, "voter"), voters-size, size)
-		r.add(CodeTooMany, nil, text+" "+r.nameSurplus(order, voters-size),
-			"Choose the machine that was replaced or has come back by accident, which need not be the last to have joined. "+
-				"Before you switch it off, run keelson member remove with its name. "+
-				"If the cluster has grown on purpose, restart one node after the other with a higher --cluster-size.")
-		return
-	}
-	if i := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Serving && n.ClusterSize > 0 && n.ClusterSize < voters }); i >= 0 {
-		r.warn(CodeClusterSize, nil, fmt.Sprintf("The cluster has %s, but %s has --cluster-size=%d.", plural(len(r.Nodes), "member"), r.Nodes[i].Label(), r.Nodes[i].ClusterSize),
-			"Raise it, as keelson join does on that node, or nodes that lose their disks can start a second cluster.")
-	}
-}
-
-// nameSurplus names the voters that have joined last. order has the newest first, and lacks those that have no Node yet.
-func (r *Report) nameSurplus(order []string, surplus int) string {
-	voters := slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return !n.Votes() })
-	age := func(n Node) int { return slices.Index(order, n.ID) }
-	slices.SortStableFunc(voters, func(a, b Node) int { return cmp.Compare(age(a), age(b)) })
-	var names []string
-	for _, n := range voters {
-		if age(n) <= age(voters[surplus-1]) {
-			names = append(names, n.Label())
-		}
-	}
-	if len(names) > surplus {
-		return "The surplus is among " + strings.Join(names, ", ") + "."
-	}
-	return "The surplus, by the order of joining, is " + strings.Join(names, ", ") + "."
 }
 
 // split reports whether another node has a different history than n, as after an empty start of a majority.
@@ -321,16 +265,12 @@ func (r *Report) judgeDown(n *Node) {
 		text = fmt.Sprintf("%s was added with the peer URL %s, but has never started.", n.ID, strings.Join(n.PeerURLs, ","))
 	}
 	if r.Datastore == Cluster && r.Serving() { // a removal needs a majority
-		word := n.Name
-		if word == "" || word[0] == '-' || r.count(func(o *Node) bool { return o.Name == word }) > 1 {
-			word = n.ID
-		}
 		if r.count(func(o *Node) bool { return len(o.TokenIDs) > 0 }) > 0 {
 			next += " If it has a new address, or was reinstalled, run keelson join there, with the address of a member."
 		} else if len(n.PeerURLs) > 0 {
 			next += fmt.Sprintf(" If its peer URL %s is wrong, run: etcdctl member update %s --peer-urls=URL.", strings.Join(n.PeerURLs, ","), n.ID)
 		}
-		next += " If it is gone for good, run: keelson member remove " + shellquote.Word(word)
+		next += " If it is gone for good, run: keelson member remove " + r.wordFor(n)
 	}
 	r.add(CodeDown, n, text, next)
 }

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -31,12 +32,19 @@ func TestJudge(t *testing.T) {
 	var all strings.Builder
 	defer func() { testaid.Transcript(t, all.String()) }()
 	shipping := func(c Continuous) func(a, _ *Node) { return func(a, _ *Node) { a.Continuous = &c } }
+	keptOut := func(node string) []clusterspec.KeptOut {
+		return []clusterspec.KeptOut{{Name: "d", Why: "a person has removed it", Asked: now.Add(-time.Hour), Node: node}}
+	}
 	for _, c := range []struct {
 		change        func(a, b *Node)
 		verdict, text string
 	}{
 		{func(_, _ *Node) {}, OK, "can lose 1 node"},
-		{func(a, b *Node) { a.ClusterSize, b.ClusterSize = 2, 3 }, OK, "has --cluster-size=2. Raise it"},
+		{func(a, _ *Node) { a.ClusterSize, a.SizeSetting = 3, 2 }, OK, "has --cluster-size=2. Raise that"},
+		{func(a, _ *Node) { a.ClusterSize = 5 }, Unhealthy, "keelson member resize 3"},
+		{func(a, _ *Node) { a.KeptOut = keptOut("") }, OK, "If it is retired, no action is needed"},
+		{func(a, _ *Node) { a.KeptOut = keptOut("d.internal") }, Unhealthy, "run keelson join on d"},
+		{func(a, b *Node) { a.Ambiguous, b.Role, b.Nonvoter, b.Name = []string{"b"}, Learner, true, "used" }, Unhealthy, "member remove b"},
 		{func(a, _ *Node) { a.ClusterSize = 2 }, Unhealthy, "The surplus is among a, b, c."},
 		{func(a, _ *Node) { a.ClusterSize, a.Newest = 1, []string{"c", "a", "b"} }, Unhealthy, "by the order of joining, is c, a."},
 		{func(a, _ *Node) { a.ClusterSize, a.Newest = 2, []string{"c", "a"} }, Unhealthy, "by the order of joining, is b."},

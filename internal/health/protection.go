@@ -76,7 +76,7 @@ func (p *Reporter) PeerProtection(ctx context.Context, before protection.Kept) (
 			heard++
 		}
 	}
-	others := retentionsOf(append(p.mayReturn(ctx, before, peers), peers...), before)
+	others := retentionsOf(append(p.mayReturn(before, peers), peers...), before)
 	if len(peers) == 0 { // the members are not known yet
 		others = before
 	}
@@ -85,18 +85,16 @@ func (p *Reporter) PeerProtection(ctx context.Context, before protection.Kept) (
 }
 
 // mayReturn returns the removed members whose retentions still count, as those of nodes that are down. In doubt all do.
-func (p *Reporter) mayReturn(ctx context.Context, before protection.Kept, members []Node) (removed []Node) {
+func (p *Reporter) mayReturn(before protection.Kept, members []Node) (removed []Node) {
 	if p.Claims == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // the data may not be open yet
-	defer cancel()
-	claims, err := p.Claims(ctx)
+	claims, known := p.Claims()
 	var keys []string
 	for _, id := range claims {
 		keys = append(keys, FormatID(id))
 	}
-	if err != nil {
+	if !known {
 		keys = before.Servers()
 	}
 	for _, key := range keys {

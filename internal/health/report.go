@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
 // Cluster is the Datastore of a Raft cluster. Others are named by their URL scheme.
@@ -146,7 +147,8 @@ type Node struct {
 
 	Progress Progress `json:"progress,omitzero"`
 
-	ClusterSize int    `json:"cluster_size,omitempty"`   // its --cluster-size
+	ClusterSize int    `json:"cluster_size,omitempty"`   // the cluster's, or its --cluster-size until the cluster has a roster
+	SizeSetting int    `json:"size_setting,omitempty"`   // its --cluster-size, unless keelson has generated that
 	RivalWrites string `json:"rival_writes,omitempty"`   // which side has which writes, after a recovery
 	Rival       string `json:"rival,omitempty"`          // how it knows of a rival cluster
 	History     uint64 `json:"history,omitempty,string"` // differs if the cluster was founded twice; 0 if unknown
@@ -154,9 +156,13 @@ type Node struct {
 	Nonvoter     bool     `json:"standby,omitempty"`       // a Learner that serves clients while its Kubernetes Node is deleted
 	Unreachable  []string `json:"unreachable,omitempty"`   // IDs of the members that it fails to connect to
 	Departures   []string `json:"departures,omitempty"`    // the leader's notes on members whose Nodes were deleted
-	Newest       []string `json:"newest,omitempty"`        // the leader's order of the members' IDs, the last to join first
+	Newest       []string `json:"newest,omitempty"`        // the members' IDs, the last to join first
+	Ambiguous    []string `json:"ambiguous,omitempty"`     // IDs of the members whose names a removal would refuse
 	MovedTo      []string `json:"moved_to,omitempty"`      // its own peer URLs, if it was not found at PeerURLs
 	NamesWitness *bool    `json:"names_witness,omitempty"` // whether its --witness has a location; nil if unknown
+
+	KubeNode string                `json:"kubernetes_node,omitempty"` // the last that the leader has seen it have
+	KeptOut  []clusterspec.KeptOut `json:"kept_out,omitempty"`        // only from the leader
 
 	which string // tells it from a node with the same name
 }

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/keelson-io/keelson/internal/backup/protection"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 )
@@ -101,12 +102,11 @@ type Reporter struct {
 	TokenIDs    func() []string // nil without TLS between the nodes
 	LostIssuer  func() bool     // the same
 	WALDisk     func() *Disk    // nil without --wal-dir
-	Formation   func() (size int, rival string)
+	Membership  func() clusterspec.Membership
+	Rival       func() string
 	RivalWrites func(context.Context) string
 	History     func() uint64
-	Departures  func() []string
-	Newest      func() []uint64
-	Claims      func(context.Context) ([]uint64, error)
+	Claims      func() (removed []uint64, known bool)
 	MovedTo     func() []string
 	Earlier     func() *Origin                       // for the other nodes' AskEarlier
 	witnessed   atomic.Pointer[witnessTest]          // the latest
@@ -234,13 +234,11 @@ func (p *Reporter) addMembership(ctx context.Context, n *Node) {
 	if p.TokenIDs != nil {
 		n.TokenIDs = p.TokenIDs()
 	}
-	if p.Formation != nil {
-		n.ClusterSize, n.Rival = p.Formation()
-		n.History, n.MovedTo = p.History(), p.MovedTo()
-		n.Departures = p.Departures()
-		for _, id := range p.Newest() {
-			n.Newest = append(n.Newest, fmt.Sprintf("%x", id))
-		}
+	if p.Membership != nil {
+		m := p.Membership()
+		n.ClusterSize, n.SizeSetting, n.KubeNode = m.Size, m.Setting, m.Node
+		n.Newest, n.Ambiguous, n.Departures, n.KeptOut = m.Newest, m.Ambiguous, m.Notes, m.KeptOut
+		n.Rival, n.History, n.MovedTo = p.Rival(), p.History(), p.MovedTo()
 	}
 	if p.RivalWrites != nil {
 		n.RivalWrites = p.RivalWrites(ctx)

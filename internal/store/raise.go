@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -55,6 +56,14 @@ func gapsIn(records []eventlog.Record, before *state) (gaps []pack.Gap) {
 // them when it was opened. Repairs and restores do not count.
 func (s *Store) Skipped() []pack.Gap {
 	return slices.DeleteFunc(slices.Clone(s.jumps), func(g pack.Gap) bool { return bump.IsRestore(g.After, g.Until) })
+}
+
+// LastWrite returns when the newest revision was written, in whole seconds. It is zero if that is unknown.
+func (s *Store) LastWrite() time.Time {
+	if at := s.current().time; at > 0 {
+		return time.Unix(at, 0)
+	}
+	return time.Time{}
 }
 
 // ChangedSince returns the number of clients' current keys that were written after a revision.

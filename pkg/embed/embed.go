@@ -106,7 +106,11 @@ func launch(ctx context.Context, set *settings) (*Server, error) {
 		done:   make(chan struct{}),
 		ready:  make(chan struct{}),
 	}
-	if err := s.open(ctx); err != nil {
+	err := s.open(ctx)
+	if err == nil && s.backend.node != nil {
+		err = s.backend.node.CheckRecoveries(ctx, s.backend.newest().store.LastWrite(), set.backups.FindRecoveries)
+	}
+	if err != nil {
 		s.closeListeners()
 		if s.backend != nil {
 			err = errors.Join(err, s.backend.stop())

@@ -49,9 +49,9 @@ func (s *Server) newReporter(metrics prometheus.Gatherer) *health.Reporter {
 	if b.node != nil {
 		p.Datastore, p.Self.Role, p.Members = health.Cluster, "", b.node.Members
 		n := b.node
-		p.Conn, p.Witness, p.Formation, p.History = n.ControlConn, n.CheckWitness, n.Formation, n.History
+		p.Conn, p.Witness, p.Rival, p.History = n.ControlConn, n.CheckWitness, n.Rival, n.History
 		p.RivalWrites, p.Earlier = n.RivalWrites, s.set.backups.Earlier
-		p.MovedTo, p.Departures, p.Newest, p.Claims = n.MovedTo, n.Departures, n.Newest, n.Claims
+		p.MovedTo, p.Membership, p.Claims = n.MovedTo, n.Membership, n.Claims
 		p.Self.NamesWitness = new(s.set.Cluster.Witness != "" && s.set.Cluster.Witness != witness.None)
 		if certs := s.peerCerts(); certs != nil {
 			p.TokenIDs, p.LostIssuer = certs.TokenIDs, certs.LostIssuer

@@ -84,6 +84,7 @@ type ClusterConfig struct {
 	TokenFile string
 	// Join has peer URLs of a cluster to which a new node adds itself (--join). With a
 	// ClusterSize, that many new nodes create the cluster if there is none (--cluster-size).
+	// The cluster's size follows a change of the highest ClusterSize among its members.
 	Join        []string
 	ClusterSize int
 
@@ -126,6 +127,8 @@ type Internal struct {
 
 	HistoryByPreset bool // nobody has named HistoryRetention, so a longer one that the history has recorded stays
 
+	SizeGenerated bool // keelson has written Cluster.ClusterSize, so it counts only for founding a cluster
+
 	// Shared has the flags, by name, that keelson join copies from this node to a new one.
 	Shared map[string]string
 	// Inherit, unless nil, gets the leader's Shared before this node joins at peerURL. The node waits while it fails.
@@ -143,6 +146,6 @@ func (c Config) NodeConfig() driver.ClusterConfig {
 		HeartbeatInterval: n.HeartbeatInterval, ElectionTimeout: n.ElectionTimeout, SnapshotCount: n.SnapshotCount,
 		CorruptCheckTime: n.CorruptCheckTime, InitialCorruptCheck: n.InitialCorruptCheck,
 		AnyReconfig: n.AnyReconfig, ForceNewCluster: n.ForceNewCluster, PeerTLS: endpoint.TLSConfig(n.PeerTLS),
-		Shared: c.Shared, Inherit: c.Inherit,
+		Shared: c.Shared, Inherit: c.Inherit, SizeGenerated: c.SizeGenerated,
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -417,7 +418,7 @@ func TestForceNewCluster(t *testing.T) {
 	if _, err := joined.Head(t.Context()); err != nil {
 		t.Fatalf("Head: %v", err)
 	}
-	if err := n.RemoveMember(t.Context(), 9); err != nil {
+	if err := n.RemoveMember(t.Context(), 9, roster.Roster{}); err != nil {
 		t.Fatalf("RemoveMember: %v", err)
 	}
 	<-joined.Failed()

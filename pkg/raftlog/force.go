@@ -68,6 +68,7 @@ func ForceNewCluster(ctx context.Context, opt Options, self clusterspec.Member) 
 	}
 	self.ID, self.Learner, self.Nonvoter = id.Node, false, false
 	alone := Members{Members: []clusterspec.Member{self}, Removed: slices.DeleteFunc(slices.Clone(members.Removed), func(other uint64) bool { return other == id.Node })}
+	alone.Roster = members.Roster
 	var left []string // behind
 	for _, m := range members.Members {
 		if m.ID != id.Node {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -29,6 +30,7 @@ type Inspection struct {
 
 	// Revision is the newest in the entries after the mark, which the database may not have yet; 0 if they have none.
 	Revision int64
+	Written  time.Time // when that was written
 
 	LastMembers int                  // as of the last entry
 	LastPeers   []clusterspec.Member // those members
@@ -204,6 +206,9 @@ func (in *Inspection) checkEntries(entries []*raftpb.Entry) error {
 		}
 		for i := range batch.Records {
 			in.Revision = max(in.Revision, batch.Records[i].Revision.Main)
+			if at := batch.Records[i].Time; at != 0 {
+				in.Written = time.Unix(at, 0)
+			}
 		}
 	}
 	if in.Commit > in.Last {

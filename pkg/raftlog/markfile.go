@@ -70,6 +70,9 @@ func loadMark(dir string, index uint64) (markFile, error) {
 	if err == nil {
 		err = json.Unmarshal(data, &f)
 	}
+	if newer := checkRosterFormat(f.Roster); newer != nil {
+		return f, newer
+	}
 	if err == nil {
 		var sum string
 		if sum, err = f.checksum(); err == nil && sum != f.Checksum {

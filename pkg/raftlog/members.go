@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
@@ -50,6 +51,8 @@ type Members struct {
 
 	// Witness is a further voter that is no node; nil if there is none.
 	Witness *witness.Member `json:"witness,omitempty"`
+
+	Roster roster.Roster `json:"roster,omitzero"`
 }
 
 // Member returns the one with id.
@@ -79,6 +82,8 @@ type change struct {
 	Member  clusterspec.Member `json:"member"`
 
 	Witness *witness.Member `json:"witness,omitempty"` // instead of Member
+
+	Roster roster.Roster `json:"roster,omitzero"` // replaces the one with its Version; it may come without a Member
 }
 
 func (c change) id() uint64 {
@@ -92,7 +97,7 @@ func (c change) id() uint64 {
 // Every node decides alike.
 func (ms Members) with(kind raftpb.ConfChangeType, m clusterspec.Member) (Members, error) {
 	old, exists := ms.Member(m.ID)
-	out := Members{Members: slices.Clone(ms.Members), Removed: slices.Clone(ms.Removed), Witness: ms.Witness}
+	out := Members{Members: slices.Clone(ms.Members), Removed: slices.Clone(ms.Removed), Witness: ms.Witness, Roster: ms.Roster}
 	at := slices.IndexFunc(out.Members, func(other clusterspec.Member) bool { return other.ID == m.ID })
 	if slices.Contains(ms.Removed, m.ID) {
 		return ms, ErrMemberRemoved
@@ -187,12 +192,16 @@ func (l *Log) PromoteMember(ctx context.Context, id uint64) error {
 // RemoveMember removes node id for good; its node stops with eventlog.ErrRemoved when it hears
 // of it. A leader that is to remove itself hands over the leadership first, and returns
 // ErrNotLeader: if it stopped at once, nobody could tell the last one of two nodes that
-// the change is committed.
-func (l *Log) RemoveMember(ctx context.Context, id uint64) error {
+// the change is committed. r, if it exists, is recorded in the same entry.
+func (l *Log) RemoveMember(ctx context.Context, id uint64, r roster.Roster) error {
 	if err := l.releaseVote(ctx, id); err != nil {
 		return err
 	}
-	return l.changeMembers(ctx, raftpb.ConfChangeRemoveNode, id, func(m clusterspec.Member) clusterspec.Member { return m })
+	return l.makeChange(ctx, raftpb.ConfChangeRemoveNode, func() change {
+		m, _ := l.Members().Member(id)
+		m.ID = id
+		return change{Member: m, Roster: r}
+	})
 }
 
 // UpdateMember changes the peer URLs of member id.
@@ -352,7 +361,10 @@ func (l *Log) proposeMember(kind raftpb.ConfChangeType, c change) (*openChange, 
 	if err != nil {
 		return nil, err
 	}
-	if kind == raftpb.ConfChangeAddLearnerNode && c.Member.Nonvoter {
+	switch {
+	case c.Roster.Exists():
+		data = append([]byte(rosterPrefix), data...)
+	case kind == raftpb.ConfChangeAddLearnerNode && c.Member.Nonvoter:
 		data = append([]byte(nonvoterPrefix), data...)
 	}
 	proposed := make(chan error, 1)
@@ -463,10 +475,11 @@ func decodeChange(e *raftpb.Entry) (*raftpb.ConfChange, change, error) {
 	} else if err = proto.Unmarshal(e.Data, v2); err == nil && len(v2.Changes) == 1 {
 		cc = &raftpb.ConfChange{Type: v2.Changes[0].Type, NodeId: v2.Changes[0].NodeId, Context: v2.Context}
 	}
-	if err := errors.Join(err, json.Unmarshal(bytes.TrimPrefix(cc.Context, []byte(nonvoterPrefix)), &c)); err != nil {
+	text := bytes.TrimPrefix(bytes.TrimPrefix(cc.Context, []byte(nonvoterPrefix)), []byte(rosterPrefix))
+	if err := errors.Join(err, json.Unmarshal(text, &c)); err != nil {
 		return nil, c, fmt.Errorf("%w: a change of the members cannot be decoded: %w", eventlog.ErrCorrupt, err)
 	}
-	return cc, c, nil
+	return cc, c, checkRosterFormat(c.Roster)
 }
 
 // applyChange applies a change of the members.
@@ -479,6 +492,9 @@ func (l *Log) applyChange(ctx context.Context, e *raftpb.Entry) error {
 		l.setOrigin(formatID(c.Request))
 	}
 	members, refused := l.Members().after(cc.GetType(), c)
+	if refused == nil && c.Roster.Exists() {
+		l.markRoster(ctx)
+	}
 	if refused == nil {
 		conf := make(chan *raftpb.ConfState, 1)
 		l.node.inputs.put(func(raw *raft.RawNode) {
@@ -517,6 +533,8 @@ func (l *Log) logChange(kind raftpb.ConfChangeType, c change) {
 		level = logrus.DebugLevel
 	}
 	switch m := c.Member; {
+	case c.id() == 0:
+		l.logger.WithField("size", c.Roster.Size).Debug("the roster has changed")
 	case m.Nonvoter && kind == raftpb.ConfChangeAddLearnerNode:
 		l.logger.WithFields(logrus.Fields{"node": formatID(m.ID), "name": m.Name}).Log(level, "a node serves without a vote")
 	case c.Witness == nil:

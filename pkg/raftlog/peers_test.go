@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -328,6 +329,6 @@ func TestSilentNodeLearnsOfRemoval(t *testing.T) {
 	}
 	leader.peers.Remove(3) // from now on, no entry reaches it
 	testaid.Eventually(t, "the leader's streams have ended", func() bool { return removed.peers.HeardSince(1).IsZero() })
-	testaid.Must(t, leader.log.RemoveMember(t.Context(), 3))
+	testaid.Must(t, leader.log.RemoveMember(t.Context(), 3, roster.Roster{}))
 	testaid.Eventually(t, "the node stops", func() bool { return errors.Is(removed.log.Err(), eventlog.ErrRemoved) })
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
@@ -121,7 +122,7 @@ func (w *world) changeMembers(h *host) {
 	}
 	members := h.log.Members()
 	id := pick(w, members.Members...).ID
-	what, change := "remove", func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, id) }
+	what, change := "remove", func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, id, roster.Roster{}) }
 	switch learners := members.ids(true); {
 	case len(learners) > 0 && w.chance(0.6):
 		id = learners[0]

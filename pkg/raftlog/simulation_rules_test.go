@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
 )
 
@@ -194,7 +195,7 @@ func TestWitnessMembers(t *testing.T) {
 		b.crash(true)
 		b.removed = true
 		w.progress()
-		change("2 witness", func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, b.id) })
+		change("2 witness", func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, b.id, roster.Roster{}) })
 		grow("2 (3) witness", "2 3 witness")
 		w.settle()
 		grow("2 3 (4) witness", "2 3 4")
@@ -373,7 +374,7 @@ func inheritedRemoval(w *world, a, b *host) {
 	last := b.log.LastIndex()
 	a.disk.stalled = forever
 	a.do(func() {
-		a.call(0, func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, b.id) }, func(error) {})
+		a.call(0, func(ctx context.Context, l *Log) error { return l.RemoveMember(ctx, b.id, roster.Roster{}) }, func(error) {})
 	})
 	w.await("the removal", func() bool { return b.log.LastIndex() > last })
 	a.writes = nil

@@ -323,7 +323,7 @@ func (l *Log) readHeader(f *frameReader) (header snapshotHeader, err error) {
 	if _, err := io.ReadFull(f.r, magic); err != nil {
 		return header, cutOff(err)
 	}
-	if string(magic) != snapshotMagic && string(magic) != witnessMagic && string(magic) != nonvoterMagic {
+	if !slices.Contains([]string{snapshotMagic, witnessMagic, nonvoterMagic, rosterMagic}, string(magic)) {
 		return header, fmt.Errorf("it begins with %q, and this keelson expects %q: the other node may run another version", magic, snapshotMagic)
 	}
 	content, err := f.read()

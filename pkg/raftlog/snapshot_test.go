@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -300,14 +301,14 @@ func TestMembers(t *testing.T) {
 		{"add a member again", first.AddMember(ctx, clusterspec.Member{ID: 2, PeerURLs: []string{"http://other"}}), raftlog.ErrMemberExists},
 		{"add one with another's URL", first.AddMember(ctx, clusterspec.Member{ID: 4, PeerURLs: []string{"http://node2"}}), raftlog.ErrPeerURLExists},
 		{"promote a voter", first.PromoteMember(ctx, 2), raftlog.ErrNotLearner},
-		{"remove a stranger", first.RemoveMember(ctx, 9), raftlog.ErrMemberNotFound},
+		{"remove a stranger", first.RemoveMember(ctx, 9, roster.Roster{}), raftlog.ErrMemberNotFound},
 		{"add through a follower", all[1].AddMember(ctx, clusterspec.Member{ID: 4, PeerURLs: []string{"http://node4"}}), raftlog.ErrNotLeader},
 	} {
 		if !errors.Is(c.err, c.want) {
 			t.Errorf("%s: %v, want %v", c.what, c.err, c.want)
 		}
 	}
-	if err := first.RemoveMember(ctx, 3); err != nil {
+	if err := first.RemoveMember(ctx, 3, roster.Roster{}); err != nil {
 		t.Fatalf("RemoveMember: %v", err)
 	}
 	if err := first.AddMember(ctx, clusterspec.Member{ID: 3, PeerURLs: []string{"http://node3"}}); !errors.Is(err, raftlog.ErrMemberRemoved) {
@@ -355,7 +356,7 @@ func TestChangeAtOnce(t *testing.T) {
 		if err := leader.AddMember(t.Context(), m); err != nil {
 			t.Fatalf("AddMember %d: %v", round, err)
 		}
-		if err := leader.RemoveMember(t.Context(), m.ID); err != nil {
+		if err := leader.RemoveMember(t.Context(), m.ID, roster.Roster{}); err != nil {
 			t.Fatalf("RemoveMember %d: %v", round, err)
 		}
 	}
@@ -373,14 +374,14 @@ func TestRemoveLeader(t *testing.T) {
 		leader := leaderOf(t, nodes...)
 		id := leader.Status().ID
 		head = appendTo(t, leader, head, fmt.Sprint("before ", id))
-		if err := leader.RemoveMember(t.Context(), id); !errors.Is(err, raftlog.ErrNotLeader) {
+		if err := leader.RemoveMember(t.Context(), id, roster.Roster{}); !errors.Is(err, raftlog.ErrNotLeader) {
 			t.Fatalf("RemoveMember of the leader: %v, want ErrNotLeader", err)
 		}
 		next := leaderOf(t, nodes...)
 		if next == leader {
 			t.Fatal("the leader that is to be removed has not handed over")
 		}
-		if err := next.RemoveMember(t.Context(), id); err != nil {
+		if err := next.RemoveMember(t.Context(), id, roster.Roster{}); err != nil {
 			t.Fatalf("RemoveMember: %v", err)
 		}
 		<-leader.Failed()
@@ -391,7 +392,7 @@ func TestRemoveLeader(t *testing.T) {
 		nodes = others(nodes, leader)
 		head = appendTo(t, leaderOf(t, nodes...), head, fmt.Sprint("after ", id))
 	}
-	if err := nodes[0].RemoveMember(t.Context(), nodes[0].Status().ID); !errors.Is(err, raftlog.ErrNotStarted) {
+	if err := nodes[0].RemoveMember(t.Context(), nodes[0].Status().ID, roster.Roster{}); !errors.Is(err, raftlog.ErrNotStarted) {
 		t.Errorf("RemoveMember of the last one: %v, want ErrNotStarted", err)
 	}
 }

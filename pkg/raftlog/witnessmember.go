@@ -33,6 +33,9 @@ var errCrowded = fmt.Errorf("%w: a cluster has either a witness or more than two
 
 // magic returns the beginning of a snapshot with these members.
 func (ms Members) magic() string {
+	if ms.Roster.Exists() {
+		return rosterMagic
+	}
 	if ms.hasNonvoter() {
 		return nonvoterMagic
 	}
@@ -48,6 +51,9 @@ func (ms Members) after(kind raftpb.ConfChangeType, c change) (out Members, err 
 	_, taken := ms.Member(c.id())
 	isWitness := ms.Witness != nil && ms.Witness.ID == c.id()
 	switch {
+	case c.Roster.Exists() && c.Roster.Version != ms.Roster.Version:
+		err = ErrRosterChanged
+	case c.Roster.Exists() && c.id() == 0:
 	case c.Witness == nil && isWitness:
 		err = ErrMemberNotFound
 	case c.Witness == nil:
@@ -68,6 +74,10 @@ func (ms Members) after(kind raftpb.ConfChangeType, c change) (out Members, err 
 	}
 	if err != nil {
 		return ms, err
+	}
+	if c.Roster.Exists() {
+		out.Roster = c.Roster
+		out.Roster.Version++
 	}
 	return out, nil
 }

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/purge"
@@ -124,7 +125,7 @@ func TestStaleRights(t *testing.T) {
 				}
 				t.Run(kind+"/"+what+name, func(t *testing.T) {
 					like := name
-					if strings.Contains(name, purge.Service) { // it has no descriptor
+					if strings.Contains(name, purge.Service) || name == roster.Method { // it has no descriptor
 						like = historypb.Purge_Purge_FullMethodName
 					}
 					found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(replaceSlash(like)))
@@ -136,7 +137,7 @@ func TestStaleRights(t *testing.T) {
 					switch name {
 					case purge.ListMethod:
 						req = new(historypb.VersionsRequest)
-					case purge.ExchangeMethod:
+					case purge.ExchangeMethod, roster.Method:
 						req = wrapperspb.Bytes([]byte("{}"))
 					}
 					switch r := req.(type) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/forward"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 )
 
 // Cluster is the part of a cluster that the services need. The errors of changes to the
@@ -22,6 +23,9 @@ type Cluster interface {
 	UpdateMember(ctx context.Context, id uint64, peerURLs []string) error
 	PromoteMember(ctx context.Context, id uint64) error
 	MoveLeader(ctx context.Context, id uint64) error
+
+	// Resize has the leader make the change, if to has a size, and returns the roster as it was before.
+	Resize(ctx context.Context, to roster.Resize) (roster.Roster, error)
 
 	// Leader returns the current leader, and a channel that is closed when that may have
 	// changed.

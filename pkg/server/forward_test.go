@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/cluster/forward"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
 	"github.com/keelson-io/keelson/internal/lease"
 	"github.com/keelson-io/keelson/internal/store"
@@ -409,4 +410,8 @@ func TestMoveLeaderTimeout(t *testing.T) {
 	if codeOf(err) != codes.Unknown || !strings.Contains(err.Error(), "etcdserver: request timed out, leader transfer took too long") {
 		t.Errorf("MoveLeader: %v", err)
 	}
+}
+
+func (m *pairMember) Resize(context.Context, roster.Resize) (roster.Roster, error) {
+	return roster.Roster{}, nil
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/keelson-io/keelson/internal/cluster/forward"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/purge"
@@ -210,6 +211,7 @@ var methods = named(map[string]*method{
 	purge.ListMethod:     {perms: validated(checkVersions, needs(versionsPerms))},
 	purge.ExchangeMethod: {perms: rootRole, learner: always},
 
+	roster.Method: {perms: rootRole, sideEffects: true},
 	health.Method: {perms: unchecked, learner: always, blocking: true}, // checks its callers itself: see reportTenant
 
 	pb.Lease_LeaseGrant_FullMethodName: {perms: anyUser, leader: empty[pb.LeaseGrantResponse],

@@ -166,10 +166,17 @@ func (s *Server) registerLedger(g grpc.ServiceRegistrar) {
 }
 
 func ledgerMethod[Q any](s *Server, name string, answer func(context.Context, *Q) (purge.State, error)) grpc.MethodDesc {
-	handler := func(ctx context.Context, req any) (any, error) {
+	return jsonMethod(s, name, func(ctx context.Context, req *Q) (purge.State, error) {
 		if s.cfg.Purges == nil {
-			return nil, unimplemented("this server keeps no ledger of purges")
+			return purge.State{}, unimplemented("this server keeps no ledger of purges")
 		}
+		return answer(ctx, req)
+	})
+}
+
+// jsonMethod returns a method that answers with JSON in a BytesValue.
+func jsonMethod[Q, R any](s *Server, name string, answer func(context.Context, *Q) (R, error)) grpc.MethodDesc {
+	handler := func(ctx context.Context, req any) (any, error) {
 		state, err := answer(ctx, req.(*Q))
 		if err != nil {
 			return nil, err

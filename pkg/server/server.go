@@ -356,6 +356,7 @@ func (s *Server) Register(g *grpc.Server) {
 	healthpb.RegisterHealthServer(g, healthServer{s.health, s.stopping})
 	s.registerReport(g)
 	s.registerLedger(g)
+	s.registerRoster(g)
 	s.rpcs.addMethods(g.GetServiceInfo())
 }
 

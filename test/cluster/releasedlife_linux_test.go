@@ -3,10 +3,13 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"os/exec"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -87,4 +90,49 @@ func TestReleasedReturn(t *testing.T) {
 	removed.says(saysReady)
 	c.registerNodes()
 	c.awaitVoters(3, 3)
+}
+
+// TestUpgradeToRoster upgrades nodes with --join while clients work. The cluster takes its size from the settings once the last has been
+// upgraded. Until then each can go back, and afterwards the previous release refuses the data by its version.
+func TestUpgradeToRoster(t *testing.T) {
+	t.Parallel()
+	c, all := startReleasedJoiners(t)
+	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	restart := func(j *joiner, program string) {
+		load.Flows("before " + j.name + " restarts")
+		testaid.Must(t, j.Stop())
+		j.Program = program
+		j.launch()
+		j.says(saysReady)
+	}
+	current, previous := harness.KeelsonBinary(t), harness.PreviousBinary(t)
+	resize := func() string {
+		out, _ := exec.Command(current, "member", "resize", "3", "--endpoints="+all[0].Endpoint).CombinedOutput() // it may refuse
+		return string(out)
+	}
+	restart(all[0], current)
+	restart(all[1], current)
+	if out := resize(); !strings.Contains(out, "once all its members answer and run this release") {
+		t.Errorf("beside an older node: %s", out)
+	}
+	restart(all[1], previous)
+	restart(all[1], current)
+	restart(all[2], current)
+	c.finish(load, c.nodes...)
+	harness.Eventually(t, "the cluster has its size", func() bool { return strings.Contains(resize(), "already has the size 3") })
+	faults.Retry(t, "a read that follows the roster", func(ctx context.Context) error {
+		_, err := all[2].client.Get(ctx, "k")
+		return err
+	})
+
+	testaid.Must(t, all[2].Stop())
+	all[2].Program = previous
+	all[2].launch()
+	all[2].says("written by a newer keelson: it has schema version 3")
+	all[2].wipe()
+	all[2].launch()
+	all[2].says("is an older keelson than the cluster's members")
+	all[2].Program = current
+	all[2].launch()
+	c.formed(all)
 }

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -35,7 +36,9 @@ func (c *cluster) registerNodes() {
 	}
 	harness.Eventually(c.t, "each member has a record", func() bool {
 		got, err := faults.Get(c.t, c.nodes[0].client, ".keelson/nodes/", clientv3.WithPrefix())
-		return err == nil && got.Count == int64(len(c.nodes))
+		known, _ := roster.Ask(c.t.Context(), c.nodes[0].client.ActiveConnection(), roster.Resize{}) // the previous release has none
+		linked := slices.DeleteFunc(known.Machines, func(m roster.Machine) bool { return m.Node.Name == "" })
+		return err == nil && got.Count == int64(len(c.nodes)) || len(linked) == len(c.nodes)
 	})
 }
 

@@ -155,7 +155,7 @@ func (y *year) rewire() {
 func (y *year) rebootAll() {
 	for i, n := range y.nodes {
 		other := y.nodes[(i+1)%len(y.nodes)]
-		other.until(keelsonctl + `get --prefix .keelson/nodes/ | grep '"node":"` + n.name + `"'`)
+		other.until(`keelson member list -o json | grep '"kubernetes_node": "` + n.name + `"'`)
 		n.kill()
 		other.until("kubectl delete --ignore-not-found node " + n.name)
 		other.until(status + " | grep 'was removed, because its Node " + n.name + "'")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
 // Store is the data that a server has loaded.
@@ -19,7 +20,8 @@ type Store struct {
 	Last    Record // the one that it has stored last; its machine may have been renamed since
 	Every   time.Duration
 
-	Revision int64 // at which it was loaded
+	Revision int64                 // at which it was loaded
+	Recovery *clusterspec.Recovery // the last one of this node, if any
 }
 
 // Next returns the record that describes s. It has a new Seq unless it is in the catalog.
@@ -54,11 +56,14 @@ func (c Catalog) Next(s Store, now time.Time) Record {
 		}
 		away := notice.Notice{Kind: notice.Interim, Series: interim.Series, Origin: interim.Origin(), Time: interim.Since, Base: s.Revision}
 		r.Notices = append(c.Notices(r.Series), away)
-	case r.Every == s.Every && r.Writer.describes(s.Writer) && !overtaken:
+	case r.Every == s.Every && r.Writer.describes(s.Writer) && !overtaken && !s.Recovery.Follows(r.Recovery):
 		return r
 	}
 	if ended := c.Newest(cmp.Or(r.Replaces, r.Parent)); now.Before(ended) { // the clock is not set yet
 		r.Since = ended
+	}
+	if s.Recovery.Follows(r.Recovery) {
+		r.Recovery = s.Recovery
 	}
 	r.Seq, r.Writer, r.Every, r.Served = c.NextSeq(now), s.Writer, s.Every, true
 	return r

@@ -32,6 +32,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/notice"
 	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
 // Event says how a series began.
@@ -61,6 +62,8 @@ type Record struct {
 	Parent   string    `json:"parent,omitempty"`   // the series that the data came from
 	Replaces string    `json:"replaces,omitempty"` // the series that the writer had before
 	Served   bool      `json:"served,omitempty"`   // otherwise a restore has only prepared the data
+
+	Recovery *clusterspec.Recovery `json:"recovery,omitempty"` // the last one of a cluster's data; its old nodes look for it
 
 	Every time.Duration `json:"every_ns,omitempty"` // the longest gap in the schedule of snapshots
 

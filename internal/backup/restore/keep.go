@@ -123,7 +123,7 @@ func copyTree(from *os.Root, name string, to *os.Root, target string) error {
 	return errors.Join(err, dst.Sync(), dst.Close())
 }
 
-// Empty removes the data of a stopped node, so that it joins a cluster like a new one. The database
+// Empty removes the data of a stopped node, so that it joins a cluster like a new one, whatever that has recorded. The database
 // goes first, so a server refuses whatever an interruption leaves.
 func Empty(dir string) error {
 	for _, name := range layout.RemovedByRejoin() {
@@ -136,10 +136,7 @@ func Empty(dir string) error {
 			return err
 		}
 	}
-	if memberfile.Load(dir).Former != 0 { // the cluster may refuse the removed member that the node has been
-		return memberfile.Return(dir, 0)
-	}
-	return nil
+	return memberfile.Invite(dir, 0)
 }
 
 // IsEmpty reports whether Empty would change nothing.

@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/scheduled"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/wallclock"
+	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
@@ -47,7 +48,7 @@ func (s *Service) prepareLineage(registry prometheus.Registerer) {
 		}
 		if s.server.IsNode {
 			founded, _ := os.ReadFile(filepath.Join(dir, layout.BackupID)) // only a founder has one
-			store.Founded = strings.TrimSpace(string(founded))
+			store.Founded, store.Recovery = strings.TrimSpace(string(founded)), memberfile.LoadRecovery(dir)
 			store.Member = known.Data != data || layout.Inspect(dir).Marker == layout.Shared
 		}
 		return store, s.isWritten()

@@ -29,7 +29,7 @@ const joinExamples = `  # Add this machine, or replace the lost cp3 with it
   keelson join 10.0.0.1
   keelson join 10.0.0.1 --replace=cp3
 
-  # On every node: start or grow a cluster, or continue at new addresses
+  # On every node: start, grow or shrink a cluster, or continue at new addresses
   keelson join --new 10.0.0.1 10.0.0.2 10.0.0.3
   keelson join 10.1.0.1 10.1.0.2 10.1.0.3
 
@@ -66,7 +66,7 @@ func JoinCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.BoolVar(&o.New, "new", false, "start a cluster of exactly these nodes, unless it exists; one of them may have data")
+	f.BoolVar(&o.New, "new", false, "make the cluster consist of exactly these nodes; if it is new, one of them may have data")
 	f.StringSliceVar(&o.Replace, "replace", nil, "first remove the members with these `names`, which are gone for good")
 	f.BoolVar(&o.Rejoin, "rejoin", false, "set this machine's data aside, unless it serves as a member, and take the cluster's")
 	f.BoolVar(&o.Moved, "moved", false, "confirm that this machine has a member's original disk, and not a copy")

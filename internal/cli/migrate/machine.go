@@ -80,8 +80,9 @@ func thisMachine(cmd *cobra.Command, service *installed.Service, timeout time.Du
 		CheckSettings: func(added [][2]string) error { return checkSettings(h, service, added) },
 		Timeout:       timeout, Exec: execute, API: request, OldState: oldState,
 		ConfigFile: flags.Config.ConfigFile, HasUser: hasUser, Backups: backupLocations(server.Backup, dir),
-		TimeSync:   func() time.Duration { return timeSync(dir) },
-		HasSetting: func(name string) bool { return isChosen(flags, name) },
+		TimeSync:    func() time.Duration { return timeSync(dir) },
+		HasSetting:  func(name string) bool { return isChosen(flags, name) },
+		IsOperators: func(name string) bool { return flags.Flags.Changed(name) && !flags.Config.IsGenerated(name) },
 		IsDenied: func(ctx context.Context, path string) bool {
 			return errors.Is(service.CanRead(ctx, path), installed.ErrDenied)
 		},

@@ -28,7 +28,8 @@ var flagsFor = map[string][]string{
 // activities says what each command does.
 var activities = map[string]string{
 	"status": "reports connects", "version": "reports", "token": "", "kine": "",
-	"member list": "reports connects", "member remove": "changes connects", "member leave": "changes connects",
+	"member list": "reports connects", "member remove": "reports changes connects", "member leave": "reports changes connects",
+	"member resize": "reports changes connects",
 
 	"reset": "changes opens", "restore": "reports changes opens", "repair": "changes opens", "check": "reports connects opens",
 	"migrate": "changes reports", "join": "changes reports",

@@ -29,10 +29,14 @@ import (
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
-const removedText = "keelson has ended, since the cluster has removed this node: do not start it again with this data directory, " +
-	"but keep the directory until you know that the cluster is healthy and has all the data. " +
-	"To add the node again, run keelson join --rejoin, or start it with an empty data directory and --join; " +
-	"or, with --initial-cluster, run etcdctl member add --learner, start it with --initial-cluster-state=existing, and promote it"
+const (
+	removedText = "keelson has ended, since the cluster has removed this node: keep its data directory"
+
+	// removedAdvice begins with the step that can do no harm.
+	removedAdvice = ". To add this machine again, run keelson join on it, which shows its plan first. " +
+		"After a recovery, that needs --rejoin. If the machine is retired, disable keelson. " +
+		"Without the package, or if the cluster is lost, see docs/join.md#a-machine-that-stays-out"
+)
 
 // Run serves until a signal arrives or the server fails.
 func Run(ctx context.Context, c *config.Config) error { return RunWith(ctx, c, func(*logrus.Entry) {}) }
@@ -46,8 +50,7 @@ func RunWith(ctx context.Context, c *config.Config, prepare func(*logrus.Entry))
 	err := run(ctx, c, prepare, note)
 	switch {
 	case errors.Is(err, eventlog.ErrRemoved):
-		note.End(advice.Hint(err, ". After a recovery, this node may have newer writes than the cluster: "+
-			"keelson join --rejoin --dry-run compares them. To set them aside and add the node again, run keelson join --rejoin"))
+		note.End(advice.Hint(err, removedAdvice))
 	case errors.Is(err, clusterspec.ErrInherited):
 		note.End(nil)
 	default:
@@ -191,7 +194,7 @@ func (p process) explain(ctx context.Context, err error, what string) error {
 	if dir, _, _ := p.config.Data(); ctx.Err() == nil && layout.AwaitsReason(dir) {
 		return errAgain
 	}
-	return fail(p.log, err, removedText)
+	return fail(p.log, err, removedText+removedAdvice)
 }
 
 // redirectDefaultLogs keeps libraries from writing to stderr, which may block. log/slog writes to package log.

@@ -24,7 +24,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/cli"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -34,7 +34,7 @@ import (
 const removalHelp = `
 
 It retries until --timeout, and refuses if the remaining nodes would have no majority. A removed
-node exits with code 3, and cannot return with its data.`
+node exits with code 3, and its machine stays out until you run keelson join there.`
 
 const (
 	removalTimeout = time.Minute
@@ -47,10 +47,11 @@ const (
 func newMember(environ []string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member",
-		Short: "List and remove the members of a cluster",
+		Short: "List and remove the members of a cluster, or set its size",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return config.Usagef("unexpected argument %q: keelson member has list, remove and leave; etcdctl member has add, promote and update", args[0])
+				return config.Usagef("unexpected argument %q: keelson member has list, remove, leave and resize; "+
+					"etcdctl member has add, promote and update", args[0])
 			}
 			return nil
 		},
@@ -60,12 +61,13 @@ func newMember(environ []string) *cobra.Command {
 		Use:   "remove NAME",
 		Short: "Remove a member from its cluster",
 		Long: "Remove removes the member with a name, a Node name, an ID or a peer URL. It succeeds if that member\n" +
-			"was already removed, and fails if the cluster knows no such member." + removalHelp,
+			"was already removed, and fails if the cluster knows no such member. If a later member has the name\n" +
+			"of a removed one, name it by its ID." + removalHelp,
 	}), newRemoval(environ, &cobra.Command{
 		Use:   "leave [NAME]",
 		Short: "Remove the node at the endpoint from its cluster",
 		Long:  "Leave removes the node at --endpoints from its cluster. With NAME, it refuses to remove any other node." + removalHelp,
-	}))
+	}), newResize(environ))
 	return cmd
 }
 
@@ -111,6 +113,7 @@ func checkNoProxy(r *health.Report) error {
 
 func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
 	f, leave := addFlags(cmd, removalTimeout), cmd.Name() == "leave"
+	cli.AddOutput(cmd, &f.output)
 	dryRun := cmd.Flags().Bool("dry-run", false, "find the member and check that a majority would remain, but change nothing")
 	cmd.ValidArgsFunction = cli.Completer(func(ctx context.Context, args []string, _ string) []string {
 		p, err := f.prober(ctx, cmd, environ)
@@ -138,7 +141,8 @@ func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
 		if leave && len(args) == 0 && isShared(ctx, net.DefaultResolver.LookupNetIP, f.Endpoints[0]) {
 			return config.Usagef("the host in --endpoints has several addresses, so any node may answer: use the address of the node that is to leave, or keelson member remove")
 		}
-		m := removal{cmd: cmd, prober: p, name: strings.Join(args, ""), leave: leave, dryRun: *dryRun, defaulted: !cmd.Flags().Changed("endpoints")}
+		m := removal{cmd: cmd, flags: f, prober: p, name: strings.Join(args, ""), leave: leave, dryRun: *dryRun}
+		m.defaulted = !cmd.Flags().Changed("endpoints")
 		return m.run(ctx)
 	}
 	return cmd
@@ -180,6 +184,7 @@ func isShared(ctx context.Context, lookup func(ctx context.Context, network, hos
 // removal is one run of remove or leave.
 type removal struct {
 	cmd    *cobra.Command
+	flags  *flags
 	prober *probe.Prober
 	name   string // as typed; empty for the node at the endpoint
 	leave  bool
@@ -187,9 +192,15 @@ type removal struct {
 
 	defaulted bool // the user has named no endpoint
 
-	links  departure.Links
-	target *health.Node // fixed once found, since a replacement may take its name
-	unsure bool         // a request may have taken effect
+	target roster.Machine // fixed once found, since a replacement may take its name
+	unsure bool           // a request may have taken effect
+}
+
+// removalReport is the JSON output.
+type removalReport struct {
+	ID      string `json:"id"`
+	Name    string `json:"name"`
+	Changed bool   `json:"changed"`
 }
 
 // transient is an obstacle that may go away. Unless patient is set, it ends the command after settleTime.
@@ -236,8 +247,8 @@ func (m *removal) explain(err error) error {
 	case err == nil || errors.Is(err, config.ErrUsage):
 		return err
 	case m.unsure:
-		return fmt.Errorf("%w\nit is unknown whether %s was removed: run keelson member list on another node", err, printable.Line(m.target.Label()))
-	case m.leave && m.target == nil && !errors.Is(err, probe.ErrLogin) && !errors.Is(err, errNoCluster):
+		return fmt.Errorf("%w\nit is unknown whether %s was removed: run keelson member list on another node", err, m.target.Label())
+	case m.leave && m.target.ID == 0 && !errors.Is(err, probe.ErrLogin) && !errors.Is(err, errNoCluster):
 		return fmt.Errorf("%w\nnothing was changed; a node that has left no longer runs: run keelson member list on another node", err)
 	}
 	return fmt.Errorf("%w\nnothing was changed", err)
@@ -279,64 +290,75 @@ func (m *removal) try(ctx context.Context) error {
 	}
 	defer func() { _ = client.Close() }() // the outcome is known by then
 	conn := client.ActiveConnection()
-	kv := func(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-		return pb.NewKVClient(conn).Txn(ctx, r)
-	}
-	if m.target == nil {
-		named, err := m.find(ctx, r, kv)
+	if m.target.ID == 0 {
+		known, err := roster.Ask(ctx, conn, roster.Resize{})
 		if err != nil {
-			return err
+			return explainRefusal(err)
 		}
-		if m.target = r.Node(strconv.FormatUint(named.ID, 16)); m.target == nil {
-			return m.keepOut(ctx, r, kv, named)
-		}
-	}
-	if r.Node(m.target.ID) != nil {
-		if err := keepsMajority(r, m.target.ID); err != nil {
-			return err
-		}
-		if m.dryRun {
-			cli.Printf(m.cmd, "would remove %s (%s) from the cluster; nothing was changed", printable.Line(m.target.Label()), m.target.ID)
-			return nil
-		}
-		if err := m.send(ctx, conn, kv); err != nil {
+		if m.target, err = m.find(r, known); err != nil {
 			return err
 		}
 	}
-	if m.dryRun {
-		return fmt.Errorf("%s has left the cluster meanwhile", printable.Line(m.target.Label()))
+	return m.remove(ctx, r, conn)
+}
+
+// remove removes the target. A former member may still have a claim to its place, which that ends.
+func (m *removal) remove(ctx context.Context, r *health.Report, conn *grpc.ClientConn) error {
+	name, id, typed := m.target.Label(), m.target.HexID(), printable.Line(m.name)
+	if r.Node(id) != nil {
+		if err := keepsMajority(r, id); err != nil {
+			return err
+		}
 	}
-	cli.Printf(m.cmd, "removed %s (%s) from the cluster", printable.Line(cmp.Or(m.target.Name, m.target.ID)), m.target.ID)
-	return nil
+	text, changes := fmt.Sprintf("removed %s (%s) from the cluster", name, id), false
+	switch {
+	case m.target.Left == roster.Declared:
+		text = fmt.Sprintf("%s is not a member, so there is nothing to remove; the members are %s", typed, labels(r.Nodes))
+	case m.dryRun && m.target.Left != "":
+		text = fmt.Sprintf("would keep %s out, which was removed with its Node; nothing was changed", typed)
+	case m.dryRun:
+		text = fmt.Sprintf("would remove %s (%s) from the cluster; nothing was changed", name, id)
+	case m.target.Left != "":
+		text, changes = typed+" was removed with its Node, and now stays out even if it starts again", true
+	default:
+		changes = true
+	}
+	if changes {
+		if err := m.send(ctx, conn); err != nil {
+			return err
+		}
+	}
+	return m.flags.print(m.cmd, removalReport{ID: id, Name: m.target.Name, Changed: changes}, text+"\n")
 }
 
 // find returns the present or former member that was named.
-func (m *removal) find(ctx context.Context, r *health.Report, kv departure.KV) (named clusterspec.Member, err error) {
+func (m *removal) find(r *health.Report, known roster.Roster) (none roster.Machine, _ error) {
 	if i := slices.IndexFunc(r.Problems, health.CodeOtherCluster.Names); i >= 0 {
 		// A node that has just been added can look like that.
-		return named, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
+		return none, transient{error: fmt.Errorf("--endpoints must name only one cluster: %s", printable.Line(r.Problems[i].Text))}
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.prober.Timeout)
-	defer cancel()
-	var unread error // an alarm must not prevent the removal of a member
-	m.links, unread = departure.Read(ctx, kv)
 	members, word := membersOf(r.Nodes...), strings.TrimRight(m.name, "/")
-	named, err = m.links.Find(members, cmp.Or(m.name, r.Via), false)
-	near, notNear := m.links.Find(members, m.name, true)
+	if m.leave { // the endpoint says which node is meant, even if it has the name of a removed one
+		known.Machines = slices.DeleteFunc(known.Machines, func(o roster.Machine) bool { return o.Left != "" && o.Name == r.Node(r.Via).Name })
+	}
+	named, err := known.Find(members, cmp.Or(m.name, r.Via), false)
+	near, notNear := known.Find(members, m.name, true)
 	isWitness := func(n health.Node) bool { return n.Witness != nil && (word == "witness" || word == n.Witness.Location) }
-	switch found := r.Node(strconv.FormatUint(named.ID, 16)); {
+	switch found := r.Node(named.HexID()); {
 	case err == nil && found != nil && m.leave && m.name != "" && !slices.Contains(m.prober.Config.Endpoints, found.Endpoint):
-		return named, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
+		return none, config.Usagef("%q is not the node at --endpoints: run this on that node, or use keelson member remove", m.name)
 	case err == nil:
 		return named, nil
+	case errors.Is(err, roster.ErrReused):
+		return none, err
 	case notNear == nil:
-		return named, config.Usagef("no member is named %q: did you mean %q?", m.name, cmp.Or(near.Name, strconv.FormatUint(near.ID, 16)))
+		return none, config.Usagef("no member is named %q: did you mean %q?", m.name, cmp.Or(near.Name, near.HexID()))
 	case slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(n.ClientURLs, word) }):
-		return named, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
+		return none, config.Usagef("%q is a client URL: use the name, ID or peer URL that keelson member list shows", m.name)
 	case slices.ContainsFunc(r.Nodes, isWitness):
-		return named, config.Usagef("the witness is not a member: to remove it, restart one node after the other with --witness=none")
+		return none, config.Usagef("the witness is not a member: to remove it, restart one node after the other with --witness=none")
 	}
-	return named, errors.Join(config.Usagef("%s", err), rpctypes.Error(unread))
+	return none, config.Usagef("%s", err)
 }
 
 func membersOf(nodes ...health.Node) (members []clusterspec.Member) {
@@ -345,22 +367,6 @@ func membersOf(nodes ...health.Node) (members []clusterspec.Member) {
 		members = append(members, clusterspec.Member{ID: id, Name: n.Name, PeerURLs: n.PeerURLs})
 	}
 	return members
-}
-
-// keepOut is the removal of a former member. If the leader has removed it for a deleted Node, it could rejoin.
-func (m *removal) keepOut(ctx context.Context, r *health.Report, kv departure.KV, former clusterspec.Member) error {
-	switch name := printable.Line(m.name); {
-	case !m.links.MayReturn(former.ID):
-		cli.Printf(m.cmd, "%s is not a member, so there is nothing to remove; the members are %s", name, labels(r.Nodes))
-	case m.dryRun:
-		cli.Printf(m.cmd, "would keep %s out, which was removed with its Node; nothing was changed", name)
-	default:
-		if err := m.links.DeclareGone(ctx, kv, former, false); err != nil {
-			return transient{error: err}
-		}
-		cli.Printf(m.cmd, "%s was removed with its Node, and now stays out even if it starts again", name)
-	}
-	return nil
 }
 
 // keepsMajority refuses a removal after which the voters that can store writes would be too few. The leader
@@ -395,20 +401,28 @@ func (m *removal) configFor(endpoint string) remote.Config {
 }
 
 // send requests the removal once.
-func (m *removal) send(ctx context.Context, conn *grpc.ClientConn, kv departure.KV) error {
-	target := membersOf(*m.target)[0]
-	_ = m.links.DeclareGone(ctx, kv, target, true) // never fails for a member
+func (m *removal) send(ctx context.Context, conn *grpc.ClientConn) error {
 	defer waiting.For(ctx, "the cluster to commit the removal").End()
-	_, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: target.ID})
+	_, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: m.target.ID})
 	switch known := rpctypes.Error(err); {
 	case err == nil || errors.Is(known, rpctypes.ErrMemberNotFound):
 		return nil
 	case errors.Is(known, rpctypes.ErrUnhealthy), errors.Is(known, rpctypes.ErrMemberNotEnoughStarted):
 		return transient{errors.New("the leader refuses until enough of the nodes have been connected for 5 seconds"), true}
-	case errors.Is(known, rpctypes.ErrPermissionDenied):
-		return fmt.Errorf("%w: only a user with the role root may remove members", known)
-	case slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, grpcstatus.Code(err)):
+	}
+	refusal := explainRefusal(err)
+	if _, isOpen := errors.AsType[transient](refusal); isOpen {
 		m.unsure = true
+	}
+	return refusal
+}
+
+// explainRefusal returns a transient error if a request about the members may have got no answer.
+func explainRefusal(err error) error {
+	switch known := rpctypes.Error(err); {
+	case errors.Is(known, rpctypes.ErrPermissionDenied):
+		return fmt.Errorf("%w: only a user with the role root may change the members", known)
+	case slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, grpcstatus.Code(err)):
 		return transient{errors.New(grpcstatus.Convert(err).Message()), true}
 	default:
 		return known

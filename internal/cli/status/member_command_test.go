@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -92,21 +93,68 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUsage, "member remove "+c.endpoint("same")+c.at("a"), "is a client URL")
 	clitest.Settles(t, clitest.ExitUsage, "member leave b"+c.at("a"), "is not the node at --endpoints")
 	clitest.Settles(t, clitest.ExitUsage, "member remove"+c.at("a"), "name one member")
-	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
-	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
-	clitest.Settles(t, clitest.ExitUsage, "member remove cp9"+c.at("a"), "no present or former member")
 	client := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{c.endpoint("a")}})
-	for _, name := range []string{"cp9.internal", "cp9", "abc", "https://cp9:2380"} { // as if the leader had removed it for a deleted Node
+	for i := range 4 { // as if the previous release had removed them for deleted Nodes
 		testaid.Eventually(t, "the record is written", func() bool {
-			_, err := client.Put(t.Context(), ".keelson/nodes/abc",
-				`{"node": "cp9.internal", "name": "cp9", "peerURLs": ["https://cp9:2380"], "removed": "2026-01-01T00:00:00Z"}`)
+			const link = `{"node": "cp%d.internal", "name": "cp%[1]d", "peerURLs": ["https://cp%[1]d:2380"], "removed": "2026-01-01T00:00:00Z"}`
+			_, err := client.Put(t.Context(), fmt.Sprint(".keelson/nodes/abc", i), fmt.Sprintf(link, i))
 			return err == nil
 		})
+	}
+	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
+	clitest.Prints(t, clitest.ExitOK, "member remove c -o json"+c.at("a"), `"name": "c"`, `"changed": false`)
+	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
+	clitest.Settles(t, clitest.ExitUsage, "member remove cp9"+c.at("a"), "no present or former member")
+	for _, name := range []string{"cp0.internal", "cp1", "abc2", "https://cp3:2380"} {
 		clitest.Settles(t, clitest.ExitOK, "member remove "+name+" --dry-run"+c.at("a"), "would keep "+name+" out")
 		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "now stays out")
 		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "nothing to remove")
 	}
 	clitest.Settles(t, clitest.ExitOK, status, "two voting nodes", clitest.Warned)
+}
+
+// TestReusedName: a repeated removal leaves a later member with the same name alone, and status names that one by its ID.
+func TestReusedName(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	c := startTrio(t)
+	clitest.Prints(t, clitest.ExitOK, "member remove c -o json"+c.at("b"), `"changed": true`)
+	c.exitsRemoved("c")
+	client, id := clitest.Connect(t, c.endpoint("a")), ""
+	testaid.Eventually(t, "another c is added", func() bool {
+		_, _ = client.MemberAdd(t.Context(), []string{"unix://" + c.dir + "/pc"}) // the list has the outcome
+		list, _ := client.MemberList(t.Context())
+		for _, m := range (*pb.MemberListResponse)(list).GetMembers() {
+			if m.Name == "" {
+				id = fmt.Sprintf("%x", m.ID)
+			}
+		}
+		return id != ""
+	})
+	c.start("c", "--data-dir=later", "--initial-cluster-state=existing")
+	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node", clitest.Warned)
+	clitest.Settles(t, clitest.ExitFailed, "member remove c"+c.at("a"), "was already removed", "use its ID "+id, "nothing was changed")
+	c.kill("c")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "keelson member remove "+id)
+	clitest.Prints(t, clitest.ExitOK, "member remove "+id+c.at("a"), "removed c")
+}
+
+// TestResize follows the advice for a cluster that has too few and too many members.
+func TestResize(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	c := startTrio(t)
+	for _, bad := range []string{"", " 0", " three", " 3 5", " 33"} {
+		clitest.Settles(t, clitest.ExitUsage, "member resize"+bad+c.at("a"), "give the number of nodes")
+	}
+	for size, problem := range map[string]string{"5": "3 members, but its size is 5", "2": "1 more than its size of 2"} {
+		clitest.Prints(t, clitest.ExitOK, "member resize --dry-run -o json "+size+c.at("a"), `"changed": false`)
+		clitest.Prints(t, clitest.ExitOK, "member resize -o json "+size+c.at("b"), `"changed": true`)
+		clitest.Prints(t, clitest.ExitOK, "member resize "+size+c.at("c"), "nothing was changed")
+		clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), problem, "keelson member resize 3")
+		clitest.Prints(t, clitest.ExitOK, "member resize 3"+c.at("a"), "now has the size 3")
+		clitest.Settles(t, clitest.ExitOK, "status"+c.at("c"), "can lose 1 node", clitest.Warned)
+	}
 }
 
 func TestStatusOfLearner(t *testing.T) {

@@ -1,24 +1,17 @@
 package status
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 )
 
-func noLinks(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
-	return nil, rpctypes.ErrGRPCCorrupt
-}
-
-// Only an exact name removes a member, also while an alarm hides the records. Any other is a usage error.
+// Only an exact name removes a member. Any other is a usage error.
 func TestOtherNotations(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{
 		{ID: "ab35ffe7f9c059b4", Name: "c", PeerURLs: []string{"https://[fd00::3]:2380"}},
@@ -29,7 +22,7 @@ func TestOtherNotations(t *testing.T) {
 		"c": true, "AB35FFE7F9C059B4": true, "https://[fd00::3]:2380": true,
 		"fd00::03": false, "12337048126044002740": false, "ab35ffe7": false, "b,c": false, "c.example.com": false, "host": false, "d": false,
 	} {
-		n, err := (&removal{prober: new(probe.Prober), name: word}).find(t.Context(), r, noLinks)
+		n, err := (&removal{prober: new(probe.Prober), name: word}).find(r, roster.Roster{})
 		if found && (err != nil || n.Name != "c") || !found && !errors.Is(err, config.ErrUsage) {
 			t.Errorf("%s: found %v, %v", word, n, err)
 		}
@@ -49,8 +42,8 @@ func TestLeaveRefusesOtherNode(t *testing.T) {
 	p := new(probe.Prober)
 	p.Config.Endpoints = []string{"http://a"}
 	for name, refused := range map[string]bool{"a": false, "b": true, "c": true} {
-		n, err := (&removal{prober: p, name: name, leave: true}).find(t.Context(), r, noLinks)
-		if n.Name != name || errors.Is(err, config.ErrUsage) != refused {
+		n, err := (&removal{prober: p, name: name, leave: true}).find(r, roster.Roster{})
+		if (n.Name == name) == refused || errors.Is(err, config.ErrUsage) != refused {
 			t.Errorf("%s: found %v, %v", name, n, err)
 		}
 	}

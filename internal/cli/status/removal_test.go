@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/config"
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -91,7 +92,7 @@ func TestSharedName(t *testing.T) {
 func TestRemovalRefusesTwoClusters(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a"}}, Problems: []health.Problem{{Code: "other-cluster"}}}
 	for _, name := range []string{"a", "b"} {
-		_, err := (&removal{name: name}).find(t.Context(), r, noLinks)
+		_, err := (&removal{name: name}).find(r, roster.Roster{})
 		if err == nil || !strings.Contains(err.Error(), "only one cluster") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -101,7 +102,7 @@ func TestRemovalRefusesTwoClusters(t *testing.T) {
 func TestRemovalOfWitness(t *testing.T) {
 	r := &health.Report{Nodes: []health.Node{{ID: "1", Name: "a", Witness: &health.Witness{Location: "/mnt/w"}}}}
 	for name, want := range map[string]bool{"witness": true, "/mnt/w/": true, "b": false} {
-		_, err := (&removal{prober: new(probe.Prober), name: name}).find(t.Context(), r, noLinks)
+		_, err := (&removal{prober: new(probe.Prober), name: name}).find(r, roster.Roster{})
 		if !errors.Is(err, config.ErrUsage) || strings.Contains(err.Error(), "--witness=none") != want {
 			t.Errorf("%s: %v", name, err)
 		}

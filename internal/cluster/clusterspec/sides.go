@@ -19,6 +19,11 @@ type Recovery struct {
 	Spared  []uint64 `json:"spared,omitempty"` // the members of that cluster
 }
 
+// Follows reports whether r is later than other. Either may be nil.
+func (r *Recovery) Follows(other *Recovery) bool {
+	return r != nil && (other == nil || r.Time.After(other.Time))
+}
+
 // Side is one of two clusters that have met, or the data of one.
 type Side struct {
 	Name     string

@@ -1,15 +1,19 @@
 package clusterspec
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 // View is what a command on a machine finds out about the cluster, whether or not the machine's node runs.
 type View struct {
 	// The node in the data directory.
-	Own      Member   // as its Raft log lists it; zero if there is none
-	Known    []Member // all members in that log
-	Damage   error    // why that log cannot be used
-	Original string   // where another process answers as that node
-	Newer    []string // members that answer, and have a newer Raft log; only known if nobody leads
+	Own      Member    // as its Raft log lists it; zero if there is none
+	Known    []Member  // all members in that log
+	Damage   error     // why that log cannot be used
+	Written  time.Time // of its newest write; zero if unknown
+	Original string    // where another process answers as that node
+	Newer    []string  // members that answer, and have a newer Raft log; only known if nobody leads
 
 	// The process at this machine's peer URL.
 	Running, Serving bool
@@ -21,7 +25,6 @@ type View struct {
 	Leader   Member   // zero if nobody leads
 	Foreign  bool     // Own belongs to another cluster
 	Split    []string // the URLs of two other machines that belong to different clusters
-	Size     int      // the highest --cluster-size
 	Settings map[string]string
 
 	Reached  []string // the addresses at which members of the leader's cluster answer
@@ -32,6 +35,25 @@ type View struct {
 
 	Failure error // why addresses have not answered
 	Doubt   error // the same for those that accept connections, and so may run a member
+}
+
+// Membership is what a node knows of its cluster's roster. Members are named by their IDs, as etcdctl writes them.
+type Membership struct {
+	Size      int
+	Setting   int      // its --cluster-size, unless keelson has generated that
+	Node      string   // its Kubernetes Node, as the leader has last seen it
+	Newest    []string // the last to join first
+	Ambiguous []string // those that a removal cannot name by their names
+	Notes     []string
+	KeptOut   []KeptOut
+}
+
+// KeptOut is a former member whose machine has asked to join, and was refused. Its JSON form is part of keelson status.
+type KeptOut struct {
+	Name  string    `json:"name"`
+	Why   string    `json:"why"`
+	Asked time.Time `json:"asked"`
+	Node  string    `json:"node,omitempty"` // its Kubernetes Node, if that exists
 }
 
 // SharedSettings are those that a new node takes over from a member. None of them is a secret.

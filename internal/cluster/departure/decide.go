@@ -2,13 +2,13 @@ package departure
 
 import (
 	"cmp"
-	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 )
 
 const (
@@ -18,14 +18,17 @@ const (
 	restartTime = 5 * time.Second
 )
 
-// Verb is a change of the members. Its value is the format of its evidence, for the member's ID and its Node.
+// ErrStaysOut is the refusal of Admit.
+const ErrStaysOut advice.Code = "stays-out"
+
+// Verb is a change of the members. Its value is the format of its evidence, for the member's name and its Node.
 type Verb string
 
 // The verbs.
 const (
-	Remove  Verb = "member %x was removed, because its Kubernetes Node %s was deleted and it is down"
-	Demote  Verb = "member %x serves without a vote, because its Kubernetes Node %s was deleted"
-	Promote Verb = "member %x has its vote again, because its Kubernetes Node %s is back or the cluster is safer with that vote"
+	Remove  Verb = "%s was removed, because its Kubernetes Node %s was deleted and it is down"
+	Demote  Verb = "%s serves without a vote, because its Kubernetes Node %s was deleted"
+	Promote Verb = "%s has its vote again, because its Kubernetes Node %s is back or the cluster is safer with that vote"
 )
 
 // member is what the leader knows about a member. Times count steps, so that a stall of the leader does not count.
@@ -33,7 +36,6 @@ type member struct {
 	clusterspec.Member
 	seen    int64 // the revision at which this leader first saw it
 	hasNode bool
-	returns bool          // it is a nonvoter that has just taken the place of its removed self
 	deleted time.Duration // how long ago its Node was deleted; 0 if it has one, or never had one
 	down    time.Duration // 0 while it is connected
 }
@@ -45,60 +47,69 @@ func allDeleted(members []member) bool {
 	return !slices.ContainsFunc(members, func(m member) bool { return m.hasNode })
 }
 
-func count(all []member, is func(member) bool) int {
+func count[T any](all []T, is func(T) bool) int {
 	return len(all) - len(slices.DeleteFunc(slices.Clone(all), is))
 }
 
-func (c Cluster) has(id uint64) bool {
-	return slices.ContainsFunc(c.Members, func(m clusterspec.Member) bool { return m.ID == id })
-}
-
-// isComplete reports whether so many voters are the cluster's size. Where the settings differ, the lowest counts that
-// the cluster has not outgrown. Without any, an odd number of votes from three on is complete.
-func (c Cluster) isComplete(voters int) bool {
-	if votes := voters + c.Witnesses; len(c.Sizes()) == 0 {
+// isComplete reports whether the cluster has no room beside so many nodes. Without a size, that takes three, five or seven votes.
+func (c Cluster) isComplete(nodes int) bool {
+	if votes := nodes + c.Witnesses; c.Roster.Size == 0 {
 		return votes >= 3 && votes%2 == 1
 	}
-	return slices.Contains(c.Sizes(), voters)
+	return nodes >= c.Roster.Size
 }
 
-// hasRoom reports whether the cluster has a further place when so many are taken.
-func (c Cluster) hasRoom(taken int) bool {
-	return !c.isComplete(taken) && (len(c.Sizes()) == 0 || taken < slices.Max(c.Sizes()))
+// returns reports whether m has just taken the place of its removed self, and still lacks its vote.
+func (c Cluster) returns(m clusterspec.Member) bool {
+	record := c.Roster.Machine(m.ID)
+	return m.Nonvoter && record.Was != 0 && time.Since(record.Returned) < noteTime
 }
 
-// CheckReturn returns ErrStaysOut unless the removed member former may join again from its present URLs.
-func (all Links) CheckReturn(c Cluster, former clusterspec.Member, sameMachine bool) error {
-	l := all[former.ID]
-	isThere := func(m clusterspec.Member) bool { return overlaps(m.PeerURLs, former.PeerURLs) }
-	others := slices.DeleteFunc(slices.Clone(c.Members), func(m clusterspec.Member) bool { return isThere(m) && !started(m) })
-	isIdle := func(m clusterspec.Member) bool { return m.Nonvoter && !all[m.ID].isBack() }
-	taken := len(slices.DeleteFunc(slices.Clone(others), isIdle))
-	switch {
-	case !all.MayReturn(former.ID) && l.Replaced.IsZero(), c.has(former.ID):
-		return ErrStaysOut.Errorf("this node stays out, because a person or a recovery has removed it, or a member has taken its name")
-	case !all.MayReturn(former.ID), all.hasSuccessor(former.ID, c), slices.ContainsFunc(others, isThere), !c.hasRoom(taken):
-		return ErrStaysOut.Errorf("this node stays out, because its Node %s was deleted, and another machine has taken its place", l.Node)
-	case !sameMachine && !overlaps(l.PeerURLs, former.PeerURLs):
-		return ErrStaysOut.Errorf("this node stays out, because its data comes from another machine")
+// isReplaced reports whether the claim of a removed member has ended: the cluster is complete without it, or a member has its Node.
+func (c Cluster) isReplaced(former roster.Machine) bool {
+	isSuccessor := func(m clusterspec.Member) bool {
+		return started(m) && strings.EqualFold(cmp.Or(c.Roster.Machine(m.ID).Node.Name, m.Name), former.Node.Name)
 	}
-	return nil
+	return c.isComplete(count(c.Members, func(m clusterspec.Member) bool { return !m.Learner })) || slices.ContainsFunc(c.Members, isSuccessor)
 }
 
-// hasSuccessor reports whether a member has the Node of a removed one, as it has after a return.
-func (all Links) hasSuccessor(id uint64, c Cluster) bool {
-	return slices.ContainsFunc(c.Members, func(m clusterspec.Member) bool {
-		return started(m) && strings.EqualFold(cmp.Or(all[m.ID].Node, m.Name), all[id].Node)
-	})
+// Admit decides whether a node may join. If it returns to its place, claim is its record. If it stays out, the error is ErrStaysOut.
+func (c Cluster) Admit(a roster.Applicant) (claim roster.Machine, _ error) {
+	m := c.Roster.Recognize(a)
+	others := slices.DeleteFunc(slices.Clone(c.Members), func(o clusterspec.Member) bool { return o.ID == m.ID && !started(o) })
+	if m.Was != 0 && len(others) < len(c.Members) { // its return was interrupted
+		m.Left = roster.Claim
+	}
+	taken := count(others, func(o clusterspec.Member) bool { return !o.Nonvoter || c.returns(o) }) // a learner is about to vote
+	hasAddress := func(o clusterspec.Member) bool { return roster.Overlap(o.PeerURLs, a.PeerURLs) }
+	switch {
+	case a.Invited, a.Former == 0 && m.Left == "":
+		return claim, nil
+	case m.Left == "":
+		return claim, ErrStaysOut.Errorf("a recovery has removed it, or its data is an old copy")
+	case m.IsGone(), c.isReplaced(m), c.isComplete(taken), slices.ContainsFunc(others, hasAddress):
+		return claim, ErrStaysOut.Errorf("%s", Why(m.Left))
+	case !m.Is(a) && !roster.Overlap(m.PeerURLs, a.PeerURLs):
+		return claim, ErrStaysOut.Errorf("its data comes from another machine")
+	}
+	return m, nil
+}
+
+// Why says why a former member stays out.
+func Why(left roster.Reason) string {
+	if left == roster.Declared {
+		return "a person has removed it from the cluster"
+	}
+	return "another machine has taken its place"
 }
 
 // isSafe reports whether the members without a Node should vote: each lets the cluster survive a
 // further failure, and the others have a majority when all of them are switched off.
 func isSafe(votes, gone int) bool { return votes%2 == 1 && votes-gone > votes/2 }
 
-// next returns the change to make now, if there is one. Only a member that is down is removed. So many removed members
-// have claims, and a nonvoter without a Node does not get their places.
-func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
+// next returns the change to make now, if there is one. Only a member that is down is removed. A nonvoter without a Node
+// does not get a place that another machine claims.
+func next(members []member, c Cluster) (_ Verb, id uint64) {
 	if allDeleted(members) {
 		return "", 0
 	}
@@ -110,11 +121,11 @@ func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
 	}
 	votes, gone := count(members, member.votes)+c.Witnesses, count(members, func(m member) bool { return m.votes() && m.deleted > 0 })
 	taken := count(members, func(m member) bool { return !m.Nonvoter }) // a learner is about to vote
-	promised := claims + count(members, func(m member) bool { return m.returns })
+	promised := len(c.Roster.Claims()) + count(c.Members, c.returns)
 	for _, m := range members {
 		serves := m.Nonvoter && started(m.Member) && m.down == 0
-		helps := func() bool { return isSafe(votes+1, gone+1) && (m.returns || c.hasRoom(taken+promised)) }
-		if serves && (m.deleted == 0 || helps()) && c.hasRoom(taken) {
+		helps := isSafe(votes+1, gone+1) && (c.returns(m.Member) || !c.isComplete(taken+promised))
+		if serves && (m.deleted == 0 || helps) && !c.isComplete(taken) {
 			return Promote, m.ID
 		}
 	}
@@ -124,26 +135,13 @@ func next(members []member, claims int, c Cluster) (_ Verb, id uint64) {
 	return "", 0
 }
 
-// isNode reports whether n is on the machine of member m. The name alone proves nothing once the machine's addresses are known.
+// isNode reports whether n is on the machine m. The name alone proves nothing once the machine's addresses are known.
 // A kubelet that registers its Node again sets no label for the role.
-func (l link) isNode(m clusterspec.Member, name string, n node) bool {
-	isPeer := func(address string) bool { return hasHost(m, address) }
-	isSame := n.created == l.Created || overlaps(n.ips, l.IPs) || slices.ContainsFunc(n.ips, isPeer)
-	hasName := len(l.IPs) == 0 && (name == l.Node || strings.EqualFold(name, m.Name))
-	return name == l.Node && isSame || n.ControlPlane && (hasName || slices.ContainsFunc(n.Addresses, isPeer))
-}
-
-func hasHost(m clusterspec.Member, host string) bool {
-	ip := net.ParseIP(host)
-	return slices.ContainsFunc(m.PeerURLs, func(peer string) bool {
-		u, err := url.Parse(peer)
-		return err == nil && (strings.EqualFold(u.Hostname(), host) || ip != nil && ip.Equal(net.ParseIP(u.Hostname())))
-	})
+func isNode(m roster.Machine, name string, n node) bool {
+	isSame := n.created == m.Node.Created || roster.Overlap(n.ips, m.Node.IPs) || slices.ContainsFunc(n.ips, m.HasHost)
+	hasName := len(m.Node.IPs) == 0 && (name == m.Node.Name || strings.EqualFold(name, m.Name))
+	return name == m.Node.Name && isSame || n.ControlPlane && (hasName || slices.ContainsFunc(n.Addresses, m.HasHost))
 }
 
 // started is false for a member that has never been up, such as the one of an interrupted return.
 func started(m clusterspec.Member) bool { return m.Name != "" }
-
-func overlaps(a, b []string) bool {
-	return slices.ContainsFunc(a, func(s string) bool { return slices.Contains(b, s) })
-}

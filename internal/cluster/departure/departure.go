@@ -1,6 +1,7 @@
-// Package departure follows the Kubernetes Nodes of the members, so that deleting its Node is enough to retire a machine.
+// Package departure decides who may join, and follows the Kubernetes Nodes of the members, so that deleting its Node is enough
+// to retire a machine.
 //
-// The leader records in the store which control plane Node each member has. Only the deletion of that Node counts. A member
+// The leader records in the roster which control plane Node each member has. Only the deletion of that Node counts. A member
 // that runs becomes a nonvoter if its vote is a risk, and one that is down is removed. A deleted Node is no proof that its
 // machine is gone, so that machine gets its place and its vote back, but only while the cluster has fewer voters than its
 // size. A removed member's claim ends for good once the cluster is complete without it, or a person declares it gone.
@@ -18,27 +19,26 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 )
 
 const (
-	nodePrefix  = "/registry/minions/"
-	leasePrefix = "/registry/leases/kube-node-lease/"
+	nodePrefix, nodePrefixEnd = "/registry/minions/", "/registry/minions0"
+	leasePrefix               = "/registry/leases/kube-node-lease/"
 
 	// Interval is the time between the calls of Tracker.Step.
 	Interval = time.Second
 
 	noteTime = 24 * time.Hour
-
-	// maxFormer is how many links of former members are kept. They do not expire, because a machine may be off for months.
-	maxFormer = 32
 )
 
 // Cluster is a view of the members. Only Tracker.Step needs the last three fields.
 type Cluster struct {
 	Members   []clusterspec.Member
-	Sizes     func() []int // the --cluster-size of each node that has one
+	Roster    roster.Roster // it has followed Members
 	Witnesses int
 
 	Leader  uint64
@@ -46,14 +46,20 @@ type Cluster struct {
 	IsDown  func(id uint64) bool
 }
 
+// Read reads the leader's data.
+type Read func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+
 // Outcome is the result of a step.
 type Outcome struct {
+	Roster roster.Roster // to record first
+
 	Verb     Verb // empty if the members stay as they are
 	ID       uint64
 	Evidence string // a sentence without a period
 
-	Notes  []string // for keelson status
-	Newest []uint64 // the members that have a Node, from the last that has joined to the first
+	// For keelson status.
+	Notes   []string
+	KeptOut []clusterspec.KeptOut
 }
 
 // Tracker follows the Nodes for one term of a leader. The zero value is ready.
@@ -69,57 +75,34 @@ type node struct {
 	created int64
 }
 
-// Step updates the links, and returns the change of the members that is to follow.
-func (t *Tracker) Step(ctx context.Context, kv KV, c Cluster) (o Outcome, _ error) {
-	if err := t.readNodes(ctx, kv); err != nil {
+// Step returns the roster with the present Nodes and claims, and the change of the members that is to follow.
+func (t *Tracker) Step(ctx context.Context, read Read, c Cluster) (o Outcome, err error) {
+	if err := t.readNodes(ctx, read); err != nil {
 		return o, err
 	}
-	links, err := Read(ctx, kv)
-	if err != nil {
-		return o, err
-	}
-	if err := t.observe(ctx, kv, c, links); err != nil {
+	if c.Roster, err = t.observe(ctx, read, c); err != nil {
 		return o, err
 	}
 	members := slices.SortedFunc(maps.Values(t.members), func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
-	o.Verb, o.ID = next(members, len(links.Claims(c.Members)), c)
-	o.Evidence = fmt.Sprintf(string(o.Verb), o.ID, links[o.ID].Node)
-	for i, id := range links.newestFirst() {
-		l := links[id]
-		m, isMember := t.members[id]
+	for _, m := range c.Roster.Machines {
 		switch {
-		case !isMember && links.MayReturn(id) && c.isComplete(count(members, member.votes)):
-			l.Removed, l.Replaced = time.Time{}, time.Now()
-		case !isMember:
-		case o.Verb == Remove && o.ID == id: // before the removal, so that the node can always learn the reason
-			l.Removed = cmp.Or(l.Removed, time.Now())
-		case m.votes() && allDeleted(members):
-			l.Node, l.IPs, l.Removed = "", nil, time.Time{}
-		case m.down == 0 || m.down >= restartTime: // a removal has failed, and a later one by a person must not count as keelson's
-			l.Removed = time.Time{}
-		}
-		if isMember {
-			o.Newest = append(o.Newest, id)
-		}
-		isObsolete := i >= len(o.Newest)+maxFormer || links.MayReturn(id) && links.hasSuccessor(id, c)
-		if !isMember && isObsolete {
-			drop := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: l.stored.Key}}
-			_, _ = kv(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: drop}}}) // the next step tries again
-			continue
-		}
-		if err := l.write(ctx, kv, id); err != nil {
-			return Outcome{}, err
-		}
-		if note := l.describe(id, m); note != "" {
-			o.Notes = append(o.Notes, note)
+		case m.Left == roster.Claim && c.isReplaced(m):
+			c.Roster = c.Roster.Retire(m.ID, roster.Replaced)
+		case m.Left == "" && t.members[m.ID].votes() && allDeleted(members):
+			c.Roster = c.Roster.Edit(m.ID, func(m *roster.Machine) { m.Node = roster.Node{} })
 		}
 	}
+	o.Roster = c.Roster
+	o.Verb, o.ID = next(members, c)
+	subject := c.Roster.Machine(o.ID)
+	o.Evidence = fmt.Sprintf(string(o.Verb), subject.Label(), subject.Node.Name)
+	o.Notes, o.KeptOut = t.notes(c), t.keptOut(c.Roster)
 	return o, nil
 }
 
 // readNodes reads only the Nodes that have changed.
-func (t *Tracker) readNodes(ctx context.Context, kv KV) error {
-	listed, err := kv.read(ctx, below(nodePrefix, true))
+func (t *Tracker) readNodes(ctx context.Context, read Read) error {
+	listed, err := read(ctx, &pb.RangeRequest{Key: []byte(nodePrefix), RangeEnd: []byte(nodePrefixEnd), KeysOnly: true, Serializable: true})
 	if err != nil {
 		return err
 	}
@@ -128,7 +111,7 @@ func (t *Tracker) readNodes(ctx context.Context, kv KV) error {
 		name := string(key.Key[len(nodePrefix):])
 		n := t.nodes[name]
 		if key.ModRevision > t.revision {
-			got, err := kv.read(ctx, &pb.RangeRequest{Key: key.Key, Revision: listed.Header.Revision})
+			got, err := read(ctx, &pb.RangeRequest{Key: key.Key, Revision: listed.Header.Revision, Serializable: true})
 			if err != nil {
 				return err
 			}
@@ -141,24 +124,22 @@ func (t *Tracker) readNodes(ctx context.Context, kv KV) error {
 	return nil
 }
 
-// observe updates t.members, and the links of those that have a Node.
-func (t *Tracker) observe(ctx context.Context, kv KV, c Cluster, links Links) error {
-	members := map[uint64]member{}
+// observe updates t.members, and returns the roster with the Nodes that they have.
+func (t *Tracker) observe(ctx context.Context, read Read, c Cluster) (roster.Roster, error) {
+	r, members := c.Roster, map[uint64]member{}
 	for _, m := range c.Members {
-		before, l := t.members[m.ID], links[m.ID]
-		v := member{Member: m, seen: cmp.Or(before.seen, t.revision), returns: m.Nonvoter && l.isBack()}
-		name, err := t.findNode(ctx, kv, m, l, v.seen)
+		before, record := t.members[m.ID], r.Machine(m.ID)
+		v := member{Member: m, seen: cmp.Or(before.seen, t.revision)}
+		name, err := t.findNode(ctx, read, record, v.seen)
 		if err != nil {
-			return err
+			return r, err
 		}
 		if v.hasNode = name != ""; v.hasNode {
-			l.Node, l.Created, l.IPs = name, t.nodes[name].created, t.nodes[name].ips
-		} else if l.Node != "" && !c.Ignores {
+			r = r.Edit(m.ID, func(m *roster.Machine) {
+				m.Node = roster.Node{Name: name, Created: t.nodes[name].created, IPs: t.nodes[name].ips}
+			})
+		} else if record.Node.Name != "" && !c.Ignores {
 			v.deleted = before.deleted + Interval
-		}
-		if l.Node != "" {
-			l.Name, l.PeerURLs = m.Name, m.PeerURLs
-			links[m.ID] = l
 		}
 		if c.IsDown(m.ID) {
 			v.down = before.down + Interval
@@ -166,21 +147,21 @@ func (t *Tracker) observe(ctx context.Context, kv KV, c Cluster, links Links) er
 		members[m.ID] = v
 	}
 	t.members = members
-	return nil
+	return r, nil
 }
 
 // findNode returns the name of m's Node, or "" unless there is exactly one.
-func (t *Tracker) findNode(ctx context.Context, kv KV, m clusterspec.Member, l link, seen int64) (string, error) {
-	if n, exists := t.nodes[l.Node]; exists && l.isNode(m, l.Node, n) {
-		return l.Node, nil
+func (t *Tracker) findNode(ctx context.Context, read Read, m roster.Machine, seen int64) (string, error) {
+	if t.hasNode(m) {
+		return m.Node.Name, nil
 	}
 	var found []string
 	for name, n := range t.nodes {
-		if !n.ControlPlane || !l.isNode(m, name, n) {
+		if !n.ControlPlane || !isNode(m, name, n) {
 			continue
 		}
 		// A reinstalled machine must not be tied to its predecessor's Node, whose kubelet is gone.
-		lease, err := kv.read(ctx, &pb.RangeRequest{Key: []byte(leasePrefix + name)})
+		lease, err := read(ctx, &pb.RangeRequest{Key: []byte(leasePrefix + name), Serializable: true})
 		if err != nil {
 			return "", err
 		}
@@ -194,22 +175,52 @@ func (t *Tracker) findNode(ctx context.Context, kv KV, m clusterspec.Member, l l
 	return found[0], nil
 }
 
-// describe returns the note on a link whose Node is gone, or has been lately. m is zero for a former member.
-func (l link) describe(id uint64, m member) (note string) {
-	if m.ID != 0 && l.isBack() {
-		note = fmt.Sprintf("Member %x has rejoined: its Node %s was deleted while it was down. ", id, l.Node)
+// hasNode reports whether the Node that m had last exists.
+func (t *Tracker) hasNode(m roster.Machine) bool {
+	n, exists := t.nodes[m.Node.Name]
+	return exists && isNode(m, m.Node.Name, n)
+}
+
+// notes describes the members whose Nodes are gone, or have been lately.
+func (t *Tracker) notes(c Cluster) (notes []string) {
+	for _, m := range c.Roster.Machines {
+		var note string
+		hasName := func(o clusterspec.Member) bool { return o.Name == m.Name }
+		if m.Left == "" && time.Since(m.Returned) < noteTime {
+			note = fmt.Sprintf("%s has rejoined: its Node %s was deleted while it was down. ", m.Label(), m.Node.Name)
+		}
+		switch v := t.members[m.ID]; {
+		case m.Left == roster.Claim:
+			word := c.Roster.Word(c.Members, clusterspec.Member{ID: m.ID, Name: m.Name})
+			note = fmt.Sprintf("%s was removed, because its Node %s was deleted. It rejoins if it starts while its place is free, "+
+				"unless you run: keelson member remove %s", m.Label(), m.Node.Name, shellquote.Word(word))
+		case m.Left == roster.Replaced && time.Since(m.Since) < noteTime && !slices.ContainsFunc(c.Members, hasName):
+			note = fmt.Sprintf("The former member %s is out for good, because %s.", m.Label(), Why(m.Left))
+		case v.deleted > 0 && v.Nonvoter:
+			note += fmt.Sprintf("The Node %s was deleted, so its member serves without a vote, and is removed when it stops.", m.Node.Name)
+		case v.Nonvoter:
+			note += m.Label() + " gets its vote back once the cluster has fewer voters than its size."
+		case v.deleted > 0:
+			note += fmt.Sprintf("The Node %s was deleted, so its member is removed when it stops.", m.Node.Name)
+		}
+		if note != "" {
+			notes = append(notes, strings.TrimSpace(note))
+		}
 	}
-	switch removed := fmt.Sprintf("Member %x was removed, because its Node %s was deleted. ", id, l.Node); {
-	case m.ID == 0 && time.Since(l.Removed) < noteTime:
-		note = removed + fmt.Sprintf("It rejoins if it starts while its place is free, unless you run keelson member remove %x.", id)
-	case m.ID == 0 && time.Since(l.Replaced) < noteTime:
-		note = removed + "It stays out, because another machine has taken its place."
-	case m.deleted > 0 && m.Nonvoter:
-		note += fmt.Sprintf("The Node %s was deleted, so its member serves without a vote, and is removed when it stops.", l.Node)
-	case m.Nonvoter:
-		note += fmt.Sprintf("Member %x gets its vote back once the cluster has fewer voters than its size.", id)
-	case m.deleted > 0:
-		note += fmt.Sprintf("The Node %s was deleted, so its member is removed when it stops.", l.Node)
+	return notes
+}
+
+// keptOut returns the machines that have asked to join in vain: lately, or at any time if they are control plane Nodes.
+func (t *Tracker) keptOut(r roster.Roster) (all []clusterspec.KeptOut) {
+	for _, m := range r.Machines {
+		k := clusterspec.KeptOut{Name: m.Label(), Why: Why(m.Left), Asked: m.Refused}
+		isTaken := slices.ContainsFunc(r.Machines, func(o roster.Machine) bool { return o.Left == "" && o.Node.Name == m.Node.Name })
+		if t.hasNode(m) && !isTaken {
+			k.Node = m.Node.Name
+		}
+		if !m.Refused.IsZero() && (time.Since(m.Refused) < noteTime || t.nodes[k.Node].ControlPlane) {
+			all = append(all, k)
+		}
 	}
-	return strings.TrimSpace(note)
+	return all
 }

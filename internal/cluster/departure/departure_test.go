@@ -8,49 +8,30 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
-// memory answers transactions of one operation.
+// memory answers reads.
 type memory struct {
 	revision int64
 	keys     map[string]*mvccpb.KeyValue
-	onWrite  func() // runs once, before the next write
 }
 
-func newMemory() *memory { return &memory{keys: map[string]*mvccpb.KeyValue{}} }
-
-func (m *memory) txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	op := r.Success[0]
-	if read := op.GetRequestRange(); read != nil {
-		got := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: m.revision}}
-		for key, kv := range m.keys {
-			if key == string(read.Key) || key > string(read.Key) && key < string(read.RangeEnd) {
-				got.Kvs = append(got.Kvs, kv)
-			}
-		}
-		return &pb.TxnResponse{Responses: []*pb.ResponseOp{{Response: &pb.ResponseOp_ResponseRange{ResponseRange: got}}}}, nil
-	}
-	if other := m.onWrite; other != nil {
-		m.onWrite = nil
-		other()
-	}
-	for _, c := range r.Compare {
-		if m.keys[string(c.Key)].GetModRevision() != c.GetModRevision() {
-			return &pb.TxnResponse{}, nil
+func (m *memory) read(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	got := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: m.revision}}
+	for key, kv := range m.keys {
+		if key == string(r.Key) || key > string(r.Key) && key < string(r.RangeEnd) {
+			got.Kvs = append(got.Kvs, kv)
 		}
 	}
-	if put := op.GetRequestPut(); put != nil {
-		m.put(string(put.Key), string(put.Value))
-	}
-	delete(m.keys, string(op.GetRequestDeleteRange().GetKey()))
-	return &pb.TxnResponse{Succeeded: true}, nil
+	return got, nil
 }
 
 func (m *memory) put(key, value string) {
@@ -61,7 +42,7 @@ func (m *memory) put(key, value string) {
 
 // TestDepartures plays events, each followed by the machines that it concerns. A second passes after each, and a minute after the last.
 // The changes are - for a removal, v for the loss of a vote, and ^ for its return. A machine that boots after its removal is s if it
-// rejoins as a nonvoter, and x if it stays out. The digits of size are the nodes' settings.
+// rejoins as a nonvoter, + if it joins as a new node, and x if it stays out.
 func TestDepartures(t *testing.T) {
 	for name, tt := range map[string]struct{ events, changes string }{
 		"merely offline":           {"join:123 node:123 off:3", ""},
@@ -101,31 +82,41 @@ func TestDepartures(t *testing.T) {
 		"its address was taken":      {"size:5 join:123 node:123 off:3 delete:3 pause join:4 move:4 off:4 boot:3", "-3 x3"},
 		"a copy of its disk":         {"size:3 join:123 node:123 off:3 delete:3 pause copy:3 boot:3", "-3 x3 s3 ^3"},
 		"removed by a person":        {"size:3 join:123 node:123 delete:3 pause remove:3 boot:3", "x3"},
-		"a person, after an attempt": {"size:3 join:123 node:123 fail:1 off:3 delete:3 pause on:3 remove:3 boot:3", "x3"},
 		"declared gone afterwards":   {"size:3 join:123 node:123 off:3 delete:3 pause declare:3 boot:3", "-3 x3"},
-		"a person and the leader":    {"size:3 join:123 node:123 off:3 delete:3 race:3 pause remove:3 boot:3", "x3"},
+		"removed, and wiped":         {"size:4 join:123 node:123 remove:3 wiped:3", "x3"},
+		"wiped, at another address":  {"size:4 join:123 node:123 remove:3 wipedAway:3", "x3"},
+		"removed, and invited":       {"size:3 join:123 node:123 remove:3 invited:3", "+3"},
+		"invited, and wiped again":   {"size:3 join:123 node:123 remove:3 invited:3 wiped:3", "+3 +3"},
+		"a new machine in its place": {"size:3 join:123 node:123 remove:3 twin:3", "+3"},
+		"a member that is wiped":     {"size:3 join:123 node:123 off:3 wiped:3", "+3"},
+		"wiped in a reboot":          {"size:3 join:123 node:123 off:3 delete:3 pause wiped:3", "-3 s3 ^3"},
+		"replaced, and wiped":        {"size:3 join:1234 node:1234 off:3 delete:3 pause wiped:3", "v3 -3 x3"},
+		"replaced, and grown":        {"size:3 join:1234 node:1234 off:3 delete:3 pause size:5 boot:3", "v3 -3 x3"},
+		"shrunk meanwhile":           {"size:3 join:123 node:123 off:3 delete:3 pause size:2 boot:3", "-3 x3"},
+		"left by a recovery":         {"size:3 join:123 node:123 force:3 boot:3 wiped:3", "x3 +3"},
+		"an old copy after a return": {"size:4 join:123 node:123 off:3 delete:3 pause boot:3 boot:3", "-3 s3 ^3 x3"},
 
-		"replaced":                     {"size:3 join:1234 node:1234 delete:3 pause off:3 pause kubelet:3 boot:3", "v3 -3 x3"},
-		"replaced, by an older record": {"size:3 join:124 node:124 age:3 boot:3", "x3"},
-		"in the next replacement":      {"size:3 join:1234 node:1234 off:3 delete:3 pause join:5 boot:3", "v3 -3 x3"},
-		"its successor is a learner":   {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3", "-3 x3"},
-		"that learner has failed":      {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3 remove:4 boot:3", "-3 x3 s3 ^3"},
+		"replaced":                   {"size:3 join:1234 node:1234 delete:3 pause off:3 pause kubelet:3 boot:3", "v3 -3 x3"},
+		"in the next replacement":    {"size:3 join:1234 node:1234 off:3 delete:3 pause join:5 boot:3", "v3 -3 x3"},
+		"its successor is a learner": {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3", "-3 x3"},
+		"that learner has failed":    {"size:3 join:123 node:123 off:3 delete:3 pause learner:4 boot:3 remove:4 boot:3", "-3 x3 s3 ^3"},
 		"another machine's place": {"size:3 join:1234 node:1234 off:3 delete:3 pause off:2 delete:2 pause boot:32",
 			"v3 -3 -2 x3 s2 ^2"},
-		"a retired machine still runs":   {"size:3 join:1234 node:1234 delete:2 pause off:3 delete:3 pause boot:3", "v2 -3 s3 ^3"},
-		"two claims to one place":        {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
-		"a surplus nonvoter's Node":      {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
-		"a learner has the nonvoter's":   {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
-		"a worker with its name":         {"size:2 join:12 node:12 delete:2 pause impostor:2", "v2"},
-		"a control plane with its name":  {"size:3 join:13 node:13 delete:3 pause namesake:9", "v3"},
-		"a Node without facts":           {"size:2 join:12 node:12 delete:2 pause blank:2", "v2"},
-		"a Node that loses its facts":    {"size:2 join:12 node:12 blank:2", ""},
-		"a Node in another network":      {"size:2 join:12 node:1 apart:2 delete:2 pause apartAgain:2", "v2 ^2"},
-		"no size, a reboot":              {"join:12345 node:12345 off:5 delete:5 pause boot:5", "-5 s5 ^5"},
-		"no size, replaced":              {"join:1234 node:1234 off:3 delete:3 pause boot:3", "v3 -3 x3"},
-		"no size, replaced in a pair":    {"join:123 node:123 off:3 delete:3 pause witness:1 boot:3", "-3 x3"},
-		"grown beyond a size":            {"size:35 join:12345 node:12345 off:5 delete:5 pause boot:5", "-5 s5 ^5"},
-		"a size that joining has raised": {"size:35 join:1234 node:1234 off:3 delete:3 pause boot:3", "v3 -3 x3"},
+		"a retired machine still runs": {"size:3 join:1234 node:1234 delete:2 pause off:3 delete:3 pause boot:3", "v2 -3 s3 ^3"},
+		"it has once returned itself": {"size:3 join:123 node:123 off:2 delete:2 pause boot:2 kubelet:2 pause join:4 node:4 delete:2 pause " +
+			"off:3 delete:3 pause boot:3", "-2 s2 ^2 v2 -3 s3 ^3"},
+		"two claims to one place":       {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
+		"a surplus nonvoter's Node":     {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
+		"a learner has the nonvoter's":  {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
+		"a worker with its name":        {"size:2 join:12 node:12 delete:2 pause impostor:2", "v2"},
+		"a control plane with its name": {"size:3 join:13 node:13 delete:3 pause namesake:9", "v3"},
+		"a Node without facts":          {"size:2 join:12 node:12 delete:2 pause blank:2", "v2"},
+		"a Node that loses its facts":   {"size:2 join:12 node:12 blank:2", ""},
+		"a Node in another network":     {"size:2 join:12 node:1 apart:2 delete:2 pause apartAgain:2", "v2 ^2"},
+		"no size, a reboot":             {"join:12345 node:12345 off:5 delete:5 pause boot:5", "-5 s5 ^5"},
+		"no size, replaced":             {"join:1234 node:1234 off:3 delete:3 pause boot:3", "v3 -3 x3"},
+		"no size, replaced in a pair":   {"join:123 node:123 off:3 delete:3 pause witness:1 boot:3", "-3 x3"},
+		"grown to five":                 {"size:3 join:12345 size:5 node:12345 off:45 delete:45 pause boot:45 kubelet:45", "-4 -5 s4 s5 ^4 ^5"},
 	} {
 		w := newWorld(t)
 		events := strings.ReplaceAll(tt.events, "pause", strings.Repeat("wait ", 10)) + strings.Repeat(" wait", 60)
@@ -135,7 +126,7 @@ func TestDepartures(t *testing.T) {
 			for _, digit := range machines {
 				w.play(verb, uint64(digit-'0'))
 			}
-			notes = w.step()
+			notes = w.step().Notes
 		}
 		if got := strings.Join(w.changes, " "); got != tt.changes {
 			t.Errorf("%s: the changes are %q, want %q", name, got, tt.changes)
@@ -144,10 +135,10 @@ func TestDepartures(t *testing.T) {
 			t.Errorf("%s: status does not show %s", name, last)
 		}
 		shown := strings.Join(notes, " ")
-		if strings.Contains(shown, "stays out") && !strings.Contains(tt.changes, "x") && strings.Contains(tt.changes, "s") {
+		if strings.Contains(shown, "out for good") && !strings.Contains(tt.changes, "x") && strings.Contains(tt.changes, "s") {
 			t.Errorf("%s: status says of a machine that is back: %s", name, shown)
 		}
-		if w.st.revision > 30 {
+		if w.Roster.Version > 15 {
 			t.Errorf("%s: an idle leader writes", name)
 		}
 	}
@@ -160,16 +151,19 @@ type world struct {
 	st      *memory
 	tracker Tracker
 	down    map[uint64]bool // by machine
-	sizes   []int
-	fails   bool
-	races   bool
 	changes []string
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, st: newMemory(), down: map[uint64]bool{}}
-	w.Cluster = Cluster{Leader: 1, IsDown: func(id uint64) bool { return w.down[id%10] }, Sizes: func() []int { return w.sizes }}
+	w := &world{t: t, st: &memory{keys: map[string]*mvccpb.KeyValue{}}, down: map[uint64]bool{}}
+	w.Cluster = Cluster{Roster: roster.Beginning{}.First(), Leader: 1, IsDown: func(id uint64) bool { return w.down[id%10] }}
 	return w
+}
+
+func applicant(number uint64) roster.Applicant {
+	m := machine(number)
+	hardware := lineage.Writer{Host: m.Name, Machine: fmt.Sprint("id", number), Place: "/data"}
+	return roster.Applicant{Name: m.Name, PeerURLs: m.PeerURLs, Facts: roster.Facts{Hardware: hardware}}
 }
 
 func machine(number uint64) clusterspec.Member {
@@ -180,34 +174,36 @@ func (w *world) index(id uint64) int {
 	return slices.IndexFunc(w.Members, func(m clusterspec.Member) bool { return m.ID == id })
 }
 
-func (w *world) step() (notes []string) {
-	o, err := w.tracker.Step(w.t.Context(), w.st.txn, w.Cluster)
-	if !w.races {
-		testaid.Must(w.t, err)
+func (w *world) step() Outcome {
+	w.Roster = w.Roster.Follow(w.Members)
+	o, err := w.tracker.Step(w.t.Context(), w.st.read, w.Cluster)
+	testaid.Must(w.t, err)
+	if !o.Roster.Equal(w.Roster) {
+		w.Roster = o.Roster
+		w.Roster.Version++
 	}
-	if o.Verb == "" || w.fails {
-		return o.Notes
+	if o.Verb == "" {
+		return o
 	}
 	w.changes = append(w.changes, fmt.Sprint(map[Verb]string{Remove: "-", Demote: "v", Promote: "^"}[o.Verb], o.ID%10))
 	i := w.index(o.ID)
 	w.Members[i].Learner, w.Members[i].Nonvoter = o.Verb == Demote, o.Verb == Demote
 	if o.Verb == Remove {
-		w.Members = slices.Delete(w.Members, i, i+1)
+		w.remove(o.ID, w.Roster.Retire(o.ID, roster.Claim))
 	}
-	return o.Notes
+	return o
 }
 
-func (w *world) links() Links {
-	links, err := Read(w.t.Context(), w.st.txn)
-	testaid.Must(w.t, err)
-	return links
+func (w *world) remove(id uint64, r roster.Roster) {
+	w.Members = slices.DeleteFunc(w.Members, func(m clusterspec.Member) bool { return m.ID == id })
+	w.Roster = r.Follow(w.Members)
 }
 
 func (w *world) play(verb string, id uint64) {
 	const node = `{"metadata": {"labels": {"node-role.kubernetes.io/%s": ""}}, "status": {"addresses": [{"address": "fd00:0::%d"}]}}`
 	switch host := fmt.Sprint("cp", id); verb {
 	case "join":
-		w.Members = append(w.Members, machine(id))
+		w.Members, w.Roster = append(w.Members, machine(id)), w.Roster.Add(id, applicant(id), roster.Machine{})
 	case "node":
 		w.st.put(nodePrefix+host, fmt.Sprintf(node, "control-plane", id))
 	case "namesake":
@@ -226,17 +222,16 @@ func (w *world) play(verb string, id uint64) {
 	case "apartAgain":
 		w.st.put(nodePrefix+host, fmt.Sprintf(node, "", 100+id))
 	case "size":
-		w.sizes = append(w.sizes, int(id))
+		w.Roster = w.Roster.Resized(roster.Resize{Size: int(id)})
 	case "learner":
 		w.Members = append(w.Members, clusterspec.Member{ID: id, PeerURLs: machine(id).PeerURLs, Learner: true})
 	case "stub":
 		w.Members = append(w.Members, clusterspec.Member{ID: id + 20, PeerURLs: machine(id).PeerURLs, Learner: true, Nonvoter: true})
-	case "declare":
-		testaid.Must(w.t, w.links().DeclareGone(w.t.Context(), w.st.txn, machine(id), w.has(id)))
-	case "race":
-		w.races, w.st.onWrite = true, func() { w.play("declare", id) }
-	case "copy":
-		w.boot(clusterspec.Member{ID: id, PeerURLs: machine(9).PeerURLs}, false)
+		w.Roster = w.Roster.Add(id+20, applicant(id), w.Roster.Machine(id))
+	case "declare", "remove":
+		w.remove(id, w.Roster.Retire(id, roster.Declared))
+	case "force":
+		w.remove(id, w.Roster)
 	case "renew":
 		w.st.put(leasePrefix+host, "")
 	case "delete":
@@ -249,79 +244,79 @@ func (w *world) play(verb string, id uint64) {
 		w.Witnesses++
 	case "ignore":
 		w.Ignores = true
-	case "fail":
-		w.fails = true
 	case "age":
-		w.st.put(fmt.Sprint(linkPrefix, id), `{"node": "`+host+`", "removed": "2020-01-01T00:00:00Z"}`)
-	case "remove":
-		w.Members = slices.Delete(w.Members, w.index(id), w.index(id)+1)
-	case "boot":
-		w.boot(machine(id), true)
+		w.Roster = w.Roster.Edit(id, func(m *roster.Machine) { m.Since = m.Since.AddDate(-1, 0, 0) })
+	default:
+		w.boot(verb, id)
 	}
 }
 
-func (w *world) boot(m clusterspec.Member, sameMachine bool) {
-	id, links := m.ID, w.links()
-	err := links.CheckReturn(w.Cluster, m, sameMachine)
+// boot lets a machine ask to join.
+func (w *world) boot(how string, number uint64) {
+	a := applicant(number)
+	switch how {
+	case "boot":
+		a.Former = number
+	case "copy":
+		a = applicant(9)
+		a.Former = number
+	case "wiped":
+	case "wipedAway":
+		a.PeerURLs = machine(9).PeerURLs
+	case "twin":
+		a.Hardware.Machine = "another"
+	case "invited":
+		a.Invited = true
+	default:
+		w.t.Fatalf("there is no event %q", how)
+	}
+	claim, err := w.Admit(a)
 	if errors.Is(err, ErrStaysOut) {
-		w.changes = append(w.changes, fmt.Sprint("x", id))
+		w.changes, w.Roster = append(w.changes, fmt.Sprint("x", number)), w.Roster.Refuse(w.Roster.Recognize(a).ID)
 		return
 	}
-	m.ID, m.Learner, m.Nonvoter, w.down[id] = id+10, true, true, false
-	testaid.Must(w.t, errors.Join(err, links.Readmit(w.t.Context(), w.st.txn, id, m.ID)))
-	w.Members = append(slices.DeleteFunc(w.Members, func(stub clusterspec.Member) bool { return stub.ID == id+20 }), m)
-	w.changes = append(w.changes, fmt.Sprint("s", id))
+	testaid.Must(w.t, err)
+	for _, old := range slices.Clone(w.Members) {
+		if roster.Overlap(old.PeerURLs, a.PeerURLs) {
+			w.remove(old.ID, w.Roster.MakeWay(old.ID, a, claim))
+		}
+	}
+	m, returns := machine(number), claim.ID != 0
+	m.ID, m.Learner, m.Nonvoter, w.down[number] = number+100*uint64(1+len(w.changes)), returns, returns, false
+	w.Members, w.Roster = append(w.Members, m), w.Roster.Add(m.ID, a, claim)
+	w.changes = append(w.changes, fmt.Sprint(map[bool]string{true: "s", false: "+"}[returns], number))
 }
 
-// TestOrderOfLinks: a member that has returned is the newest, and only the newest former members are kept.
-func TestOrderOfLinks(t *testing.T) {
-	w := newWorld(t)
-	for id := range uint64(maxFormer + 1) {
-		w.play("declare", 100+id)
-	}
-	for _, id := range []uint64{2, 3, 1} {
-		w.play("join", id)
-		w.play("node", id)
-		w.step()
-	}
-	o, err := w.tracker.Step(t.Context(), w.st.txn, w.Cluster)
-	if err != nil || !slices.Equal(o.Newest, []uint64{1, 3, 2}) {
-		t.Errorf("the order is %v: %v", o.Newest, err)
-	}
-	if _, kept := w.links()[100]; kept || len(w.links()) != maxFormer+3 {
-		t.Errorf("the links of %v are kept", w.links().newestFirst())
-	}
-}
-
-func TestFind(t *testing.T) {
-	members := []clusterspec.Member{machine(1), machine(2), {ID: 0xab, PeerURLs: []string{"unix:///run/peer"}}}
-	at := time.Now()
-	links := Links{
-		1: {Node: "cp1.internal"},
-		3: {Node: "cp3.internal", Name: "n3", PeerURLs: machine(3).PeerURLs, Removed: at},
-		4: {Node: "cp4", Removed: at}, // of an earlier release
-		5: {Node: "cp5", Name: "n1", PeerURLs: machine(3).PeerURLs, Replaced: at},
-		6: {Node: "cp6", Name: "n2", Removed: at},
-		7: {Gone: "cp7", Name: "n7"},
-	}
-	const unknown, several = 0, 99
-	for word, want := range map[string][2]uint64{ // strict and loose
-		"n1": {1, 1}, "cp1.internal": {1, 1}, "https://[fd00::1]:2380": {1, 1}, "00AB": {0xab, 0xab},
-		"n3": {3, 3}, "cp3.internal": {3, 3}, "https://[fd00::3]:2380": {3, 3}, "3": {3, 3},
-		"cp4": {4, 4}, "cp5": {5, 5}, "cp7": {7, 7}, "n7": {7, 7},
-		"N3": {unknown, 3}, "fd00:0::3": {unknown, 3}, "[fd00::1]:2380": {unknown, 1}, "/run/peer/": {unknown, 0xab},
-		"n2": {several, several}, "cp3": {}, "n1,n3": {}, "171": {}, "0": {}, "": {},
+// TestKeptOut: a machine is reported once it has asked in vain, and with its Node only while that exists and is its own.
+func TestKeptOut(t *testing.T) {
+	for events, want := range map[string]string{
+		"":                           "",
+		"boot:3":                     "n3 cp3",
+		"boot:3 delete:3":            "n3 ",
+		"delete:3 wiped:3 kubelet:3": "n3 cp3",
+		"boot:3 delete:3 impostor:3": "n3 ",
+		"boot:3 invited:3":           "",
+		"boot:3 twin:3 node:3":       "n3 ",
+		"boot:3 day:3":               "n3 cp3",
+		"boot:3 day:3 worker:3":      "",
+		"boot:3 day:3 delete:3":      "",
 	} {
-		for i, loose := range []bool{false, true} {
-			m, err := links.Find(members, word, loose)
-			if errors.Is(err, ErrUnknown) {
-				m.ID = unknown
-			} else if err != nil {
-				m.ID = several
+		w := newWorld(t)
+		for event := range strings.FieldsSeq("join:1 join:2 join:3 node:1 node:2 node:3 remove:3 " + events) {
+			verb, digit, _ := strings.Cut(event, ":")
+			if verb == "day" {
+				w.Roster = w.Roster.Edit(3, func(m *roster.Machine) { m.Refused = m.Refused.Add(-noteTime) })
+			} else {
+				w.play(verb, uint64(digit[0]-'0'))
 			}
-			if m.ID != want[i] {
-				t.Errorf("%q, loose: %t: got %x, %v; want %x", word, loose, m.ID, err, want[i])
-			}
+			w.step()
+		}
+		got := ""
+		for _, k := range w.step().KeptOut {
+			got += k.Name + " " + k.Node
+		}
+		if got != want {
+			t.Errorf("%s: kept out is %q, want %q", events, got, want)
 		}
 	}
 }

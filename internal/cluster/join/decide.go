@@ -12,8 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/departure"
-	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 )
 
 // The refusals of New. Each comes with its advice.
@@ -30,6 +29,7 @@ const (
 	ErrMemberUp    advice.Code = "member-up"
 	ErrAlive       advice.Code = "cluster-alive"
 	ErrSurvivor    advice.Code = "other-survivor"
+	ErrRetired     advice.Code = "retired"
 )
 
 // Request is what the operator asks of keelson join.
@@ -66,8 +66,10 @@ type situation struct {
 	hasData bool // of any kind
 	seated  bool // the member has last run on this machine
 
-	links  departure.Links // only with Replace
-	unread error           // why links is empty
+	retired string // why its cluster has said that it stays out for good
+
+	roster roster.Roster  // the leader's
+	list   roster.Listing // of New
 }
 
 func (s situation) isNode() bool { return s.Own.ID != 0 }
@@ -141,8 +143,11 @@ func (s situation) job() (Job, error) {
 		return "", s.errNotNamed()
 	case serves && !s.Foreign && s.Original == "" && !wasRemoved:
 		return JobKeep, nil
-	case s.Rejoin:
+	case s.Rejoin, s.roster.Machine(s.Own.ID).Left != "" && !s.Foreign: // the cluster that has recorded that has all its writes
 		return JobAdd, s.checkLeader()
+	case s.Recover && s.retired != "":
+		return "", ErrRetired.Errorf("this machine is retired, because %s, so it lacks all later writes. Run this command on a member, "+
+			"or on a new machine. If nothing else has the data, see docs/cluster-recovery.md#force-a-survivor", s.retired)
 	case s.Original != "":
 		return "", ErrCopy.Errorf("this machine has a copy of the data of %s, which runs at %s. %s", label(s.Own), s.Original, rejoinHint)
 	case s.Damage != nil:
@@ -260,23 +265,26 @@ func (s situation) errNoMajority() error {
 		"If they are lost for good, run keelson join --recover on %s only", labels(down), label(s.members(s.isUp)[0]))
 }
 
-// removals returns the members on other machines that --replace names, including removed ones that could return.
-// A node that has joined tolerates unknown names, so that the command can be repeated after their records have expired.
-func (s situation) removals(job Job) (gone []clusterspec.Member, unknown []string, _ error) {
+// removals returns the present or former members that --replace names, and those that a new node replaces by its list.
+// A node that has joined tolerates unknown names, so that the command can be repeated after their records are lost.
+func (s situation) removals(job Job) (gone []clusterspec.Member, notes []string, _ error) {
+	if job == JobAdd {
+		gone = slices.DeleteFunc(slices.Clone(s.list.Surplus), s.isUp)
+	}
 	for _, word := range s.Replace {
-		m, err := s.links.Find(s.listed(), word, true)
-		isSelf := s.isHere(m) || job != JobAdd && s.isOwn(m) // after a first run, this node may have the name
+		m, err := s.roster.Find(s.listed(), word, true)
 		switch {
-		case errors.Is(err, departure.ErrUnknown) && job != JobAdd && s.unread == nil:
-			unknown = append(unknown, word)
+		case errors.Is(err, roster.ErrReused), err != nil && job != JobAdd:
+			notes = append(notes, fmt.Sprintf("--replace has no effect: %s.", err))
 		case err != nil:
-			return nil, nil, errors.Join(fmt.Errorf("--replace: %w. Correct the name, or omit the flag", err), s.unread)
-		case hasID(gone, m.ID):
-		case hasID(s.listed(), m.ID) && !isSelf, !hasID(s.listed(), m.ID) && s.links.MayReturn(m.ID):
-			gone = append(gone, m)
+			return nil, nil, fmt.Errorf("--replace: %w. Correct the name, or omit the flag", err)
+		case m.Left != roster.Declared && (m.ID != s.Own.ID || job == JobAdd):
+			gone = append(gone, clusterspec.Member{ID: m.ID, Name: m.Label()})
 		}
 	}
-	return gone, unknown, s.checkRemovals(job, gone)
+	slices.SortFunc(gone, func(a, b clusterspec.Member) int { return cmp.Compare(a.ID, b.ID) })
+	gone = slices.CompactFunc(gone, func(a, b clusterspec.Member) bool { return a.ID == b.ID })
+	return gone, notes, s.checkRemovals(job, gone)
 }
 
 func hasID(members []clusterspec.Member, id uint64) bool {
@@ -302,26 +310,10 @@ func (s situation) checkRemovals(job Job, gone []clusterspec.Member) error {
 	for _, m := range blocking {
 		if m.Learner || pilesUp && !takesOver {
 			return ErrMemberDown.Errorf("%s is down. Start it, or if it is gone for good, add --replace=%s",
-				label(m), shellquote.Word(label(m)))
+				label(m), shellquote.Word(s.roster.Word(s.listed(), m)))
 		}
 	}
 	return nil
-}
-
-// size returns the cluster-size for a node that has configured. An even number of voters is usually a replacement in progress.
-func (s situation) size(job Job, configured int) int {
-	voters := len(s.members(func(m clusterspec.Member) bool { return isVoter(m) && s.isUp(m) && !s.isOwn(m) })) + 1
-	if job == JobFound {
-		return len(s.PeerURLs)
-	}
-	if job == JobAdd || configured == 0 && !s.Serving {
-		configured = cmp.Or(s.Size, configured)
-	}
-	hasWitness := s.Settings["witness"] != "" && s.Settings["witness"] != witness.None
-	if configured == 0 || job == JobAdd && configured == 2 && hasWitness { // so is a third node beside a witness
-		return configured
-	}
-	return max(configured, voters-1+voters%2)
 }
 
 func hostOf(peerURL string) string {

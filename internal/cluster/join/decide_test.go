@@ -1,18 +1,14 @@
 package join
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
 
@@ -23,7 +19,7 @@ func situationOf(words string) (s situation) {
 		url := fmt.Sprintf("https://10.0.0.%d:2380", id+1)
 		all = append(all, clusterspec.Member{ID: id + 1, Name: fmt.Sprint("cp", id+1), PeerURLs: []string{url}})
 	}
-	s.OwnURL = all[2].PeerURLs[0]
+	s.OwnURL, s.roster = all[2].PeerURLs[0], roster.Beginning{Members: all}.First()
 	flags := map[string]*bool{
 		"--new": &s.New, "--recover": &s.Recover, "--rejoin": &s.Rejoin, "--moved": &s.Moved, "data": &s.hasData,
 		"seated": &s.seated, "serving": &s.Serving, "foreign": &s.Foreign,
@@ -39,7 +35,7 @@ func situationOf(words string) (s situation) {
 		case "whole":
 			s.Up = []uint64{1, 2, 3}
 		case "removed":
-			s.Members = all[:2]
+			s.Members, s.roster = all[:2], s.roster.Follow(all[:2])
 		case "elsewhere":
 			s.OwnURL = "https://10.0.0.4:2380"
 		case "original":
@@ -61,12 +57,16 @@ func situationOf(words string) (s situation) {
 		case "doubt":
 			s.Doubt = errors.New("10.0.0.1:2380 has a different token")
 		case "departed":
-			s.Members = all[:2]
-			record := &mvccpb.KeyValue{Key: []byte(".keelson/nodes/3"), Value: []byte(value)}
-			s.links, s.unread = departure.Read(context.Background(), func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
-				got := &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{record}}}
-				return &pb.TxnResponse{Responses: []*pb.ResponseOp{{Response: got}}}, nil
-			})
+			s.Members, s.Known = all[:2], nil
+			s.roster = s.roster.Retire(3, roster.Reason(value))
+		case "namesake": // cp2 has the name of a member that a person has removed
+			s.roster.Machines = append([]roster.Machine{{ID: 9, Name: "cp2", Left: roster.Declared}}, s.roster.Machines...)
+		case "down":
+			s.Up = []uint64{1, 3}
+		case "retired":
+			s.retired = "a person has removed it"
+		case "unlisted":
+			s.New, s.list.Surplus = true, all[1:2]
 		case "--replace":
 			s.Replace = []string{value}
 		default:
@@ -86,14 +86,27 @@ func TestJobs(t *testing.T) {
 	}{
 		{words: "led whole elsewhere", job: JobAdd},
 		{words: "led", job: JobAdd},
-		{words: "led --replace=cp3", job: JobAdd},
+		{words: "led --replace=cp3", job: JobAdd, gone: "cp3"},
 		{words: "led --new", job: JobAdd},
 		{words: "led --recover", job: JobAdd},
 		{words: "led elsewhere", refusal: ErrMemberDown},
-		{words: "led elsewhere --replace=typo", refusal: departure.ErrUnknown},
+		{words: "led elsewhere --replace=typo", refusal: roster.ErrUnknown},
 		{words: "led member serving --replace=typo", job: JobKeep},
-		{words: `led elsewhere departed={"node":"cp3","removed":"2027-01-01T00:00:00Z"} --replace=cp3`, job: JobAdd, gone: "cp3"},
-		{words: `led elsewhere departed={"gone":"cp3"} --replace=cp3`, job: JobAdd},
+		{words: "led elsewhere departed=node-deleted --replace=cp3", job: JobAdd, gone: "cp3"},
+		{words: "led elsewhere departed=replaced --replace=cp3", job: JobAdd, gone: "cp3"},
+		{words: "led elsewhere departed=removed --replace=cp3", job: JobAdd},
+		{words: "led member serving namesake --replace=cp2", job: JobKeep},
+		{words: "led member serving namesake down --replace=cp2", job: JobKeep},
+		{words: "led member serving down --replace=cp2", job: JobKeep, gone: "cp2"},
+		{words: "led elsewhere namesake down --replace=cp2", refusal: ErrMemberDown},
+		{words: "led elsewhere namesake down --replace=2", job: JobAdd, gone: "cp2"},
+		{words: "led elsewhere unlisted down", job: JobAdd, gone: "cp2"},
+		{words: "led elsewhere unlisted whole", job: JobAdd},
+		{words: "led member serving unlisted down", job: JobKeep},
+		{words: "led member departed=removed retired", job: JobAdd},
+		{words: "led member departed=removed foreign", refusal: ErrOwnData},
+		{words: "member retired --recover", refusal: ErrRetired},
+		{words: "retired --recover", refusal: ErrRetired},
 		{words: "led elsewhere --replace=CP3", job: JobAdd, gone: "cp3"},
 		{words: "led elsewhere --replace=10.0.0.3", job: JobAdd, gone: "cp3"},
 		{words: "led elsewhere --replace=cp2", refusal: ErrMemberUp},
@@ -151,17 +164,6 @@ func TestJobs(t *testing.T) {
 		}
 	}
 	testaid.Transcript(t, said.String())
-}
-
-// TestSizeOfThirdNode: beside a witness, a third node usually replaces one of the two.
-func TestSizeOfThirdNode(t *testing.T) {
-	for witness, want := range map[string]int{"": 3, "none": 3, "s3://bucket/site": 2} {
-		s := situationOf("led removed")
-		s.Size, s.Settings = 2, map[string]string{"witness": witness}
-		if got := s.size(JobAdd, 0); got != want {
-			t.Errorf("witness %q: the size is %d, want %d", witness, got, want)
-		}
-	}
 }
 
 func FuzzPeerURL(f *testing.F) {

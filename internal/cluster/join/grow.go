@@ -33,7 +33,7 @@ func (p *Plan) planFound() {
 		}
 		return p.generate([][2]string{{generated.InheritKey, ""}})
 	})
-	p.add(start, p.start)
+	p.add(start, p.startInvited)
 }
 
 // grantCopyDir lets the service keep its inherited settings beside the configuration file.
@@ -47,7 +47,7 @@ func (p *Plan) grantCopyDir(ctx context.Context) error {
 // startFirst finds another machine with data on which the command has run at the same moment.
 // Each looks after its own start, so at least one sees the other.
 func (p *Plan) startFirst(ctx context.Context) error {
-	if err := p.start(ctx); err != nil {
+	if err := p.startInvited(ctx); err != nil {
 		return err
 	}
 	view, err := p.peers.Look(ctx, []string{p.OwnURL}, p.targets(ctx))

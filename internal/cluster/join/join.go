@@ -1,6 +1,7 @@
 // Package join plans and carries out keelson join, which makes this machine a node of a cluster.
 //
 // New observes the machine and the cluster, decide.go chooses a job, and steps.go turns the job into steps.
+// list.go makes the cluster consist of the nodes that --new lists.
 // Package switchover provides the machine, and the steps that point Kubernetes at keelson.
 package join
 
@@ -17,8 +18,9 @@ import (
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/shellquote"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
-	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
+	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/pkg/raftlog"
@@ -32,7 +34,7 @@ type Peers interface {
 	Look(ctx context.Context, own, peerURLs []string) (clusterspec.View, error)
 	State(ctx context.Context, peerURL string) (running, serving bool)
 	Remove(ctx context.Context, leader clusterspec.Member, id uint64) error
-	Data(leader clusterspec.Member) (departure.KV, error)
+	Resize(ctx context.Context, leader clusterspec.Member, to roster.Resize) (before roster.Roster, _ error)
 }
 
 // Plan makes this machine a node of its cluster, and points Kubernetes at it.
@@ -49,7 +51,7 @@ type Plan struct {
 
 	network network
 	peers   Peers
-	data    departure.KV        // the leader's; only with Replace
+	own     []string            // this machine's peer URLs
 	asked   time.Time           // when checkLife last ended
 	request *memberfile.Request // of a running recovery
 }
@@ -58,8 +60,7 @@ type Plan struct {
 func New(ctx context.Context, m *switchover.Machine, r Request, peers func(tokenFile string) Peers) (*Plan, error) {
 	p := &Plan{Machine: m, situation: situation{Request: r}, Job: JobKeep}
 	p.peers = peers(p.tokenFile())
-	migrated, err := m.CheckJoin()
-	if err != nil {
+	if err := m.CheckJoin(); err != nil {
 		return nil, err
 	}
 	if p.concernsCluster() {
@@ -68,9 +69,6 @@ func New(ctx context.Context, m *switchover.Machine, r Request, peers func(token
 		}
 	} else if p.Systemctl(ctx, "is-active keelson") != nil {
 		return nil, ErrNoCluster.Errorf("this machine belongs to no cluster, and keelson is not running. %s", noClusterHint)
-	}
-	if migrated && p.Node.TokenFile != "" {
-		p.planOwnFile()
 	}
 	steps, notes := m.PlanWiring(ctx, switchover.NodeState{
 		Changes: len(p.Steps) > 0, Founds: p.Job == JobFound, Waiting: p.Waiting, NeedsLogin: p.Settings[clusterspec.NeedsLogin] != "",
@@ -104,13 +102,11 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 	if p.Job, err = p.job(); err != nil {
 		return err
 	}
-	gone, unknown, err := p.removals(p.Job)
+	gone, notes, err := p.removals(p.Job)
 	if err != nil {
 		return err
 	}
-	for _, word := range unknown {
-		p.Notes = append(p.Notes, fmt.Sprintf("WARNING: --replace has no effect, because no present or former member is named %q.", word))
-	}
+	p.Notes = append(p.Notes, notes...)
 	p.Waiting = p.Job == JobFound && !p.grows() || p.Job == JobKeep && !p.hasMajority()
 	if p.leavesPair(p.Job) {
 		p.Notes = append(p.Notes, "A cluster of two nodes stops if either fails, so add the third soon.")
@@ -119,8 +115,12 @@ func (p *Plan) planNode(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := p.planSteps(ctx, gone, settings); err != nil || !p.recovers() {
+	if err := p.planSteps(ctx, gone, settings); err != nil {
 		return err
+	}
+	p.planSurplus(gone)
+	if !p.recovers() {
+		return nil
 	}
 	return p.checkLife(ctx)
 }
@@ -134,14 +134,14 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	if p.OwnURL, err = p.chooseOwnURL(ctx, listed.PeerURLs); err != nil {
 		return err
 	}
-	own := []string{p.OwnURL}
+	p.own = []string{p.OwnURL}
 	for _, url := range slices.Concat(listed.PeerURLs, p.Node.ListenPeerURLs) {
 		if p.network.local(ctx, url) != "" {
-			own = append(own, url)
+			p.own = append(p.own, url)
 		}
 	}
 	for began := time.Now(); ; jobs.Sleep(ctx, time.Second) {
-		if p.View, err = p.peers.Look(ctx, own, p.targets(ctx)); err != nil {
+		if p.View, err = p.look(ctx); err != nil {
 			return err
 		}
 		if !p.isChanging() || time.Since(began) > electionTime {
@@ -151,12 +151,14 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return p.network.local(ctx, url) == p.OwnURL }) {
 		p.Own.PeerURLs = []string{p.OwnURL} // the list may have a name for it
 	}
-	if len(p.Replace) > 0 && p.isLed() {
-		if p.data, err = p.peers.Data(p.Leader); err != nil {
+	p.list = p.readList(ctx, nil) // only a leader's members are certain
+	if p.isLed() {
+		if p.roster, err = p.peers.Resize(ctx, p.Leader, roster.Resize{}); err != nil {
 			return err
 		}
-		p.links, p.unread = departure.Read(ctx, p.data) // an alarm must not prevent the removal of a member
+		p.list = p.readList(ctx, p.Members)
 	}
+	p.retired = memberfile.Load(p.DataDir).Retired
 	p.seated = memberfile.IsHere(p.Host, p.DataDir)
 	p.hasData = p.isNode() || p.Damage != nil
 	if !p.hasData && !p.Empty {
@@ -167,6 +169,10 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	return nil
 }
 
+func (p *Plan) look(ctx context.Context) (clusterspec.View, error) {
+	return p.peers.Look(ctx, p.own, p.targets(ctx))
+}
+
 // settings returns those that have to change. A member that serves at its address keeps what the operator has chosen.
 func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
 	set := func(key, value, now string) {
@@ -174,13 +180,16 @@ func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
 			changed = append(changed, [2]string{key, value})
 		}
 	}
+	join := p.joinURLs(ctx)
+	if p.New && len(join) != len(p.PeerURLs) {
+		return nil, ErrNoAddress.Errorf("--new needs the address of every node once, including this one's, %s", hostOf(p.OwnURL))
+	}
 	isLost := !p.Serving && len(p.PeerURLs) > 0
-	if p.Job != JobKeep || p.hasMoved() || isLost || p.Node.TokenFile == "" {
-		join := p.joinURLs(ctx)
-		if p.Job == JobFound && len(join) != len(p.PeerURLs) {
-			return nil, ErrNoAddress.Errorf("--new needs the address of every node once, including this one's, %s", hostOf(p.OwnURL))
-		}
+	looksAgain := p.Job != JobKeep || p.hasMoved() || isLost || p.Node.TokenFile == ""
+	if looksAgain || p.New && !p.IsOperators("join") {
 		set("join", strings.Join(join, ","), strings.Join(slices.Sorted(slices.Values(p.Node.Join)), ","))
+	}
+	if looksAgain {
 		if now := strings.Join(p.Node.ListenPeerURLs, ","); now != "" {
 			set("listen-peer-urls", p.OwnURL, now)
 		}
@@ -188,7 +197,10 @@ func (p *Plan) settings(ctx context.Context) (changed [][2]string, _ error) {
 			set("initial-advertise-peer-urls", p.OwnURL, now)
 		}
 	}
-	set("cluster-size", strconv.Itoa(p.size(p.Job, p.Node.ClusterSize)), strconv.Itoa(p.Node.ClusterSize))
+	if !p.IsOperators(generated.SizeKey) { // it only counts if all nodes lose their data
+		size := cmp.Or(p.list.Size, p.roster.Size, p.Node.ClusterSize)
+		set(generated.SizeKey, strconv.Itoa(size), strconv.Itoa(p.Node.ClusterSize))
+	}
 	if now := p.Setting("lazy-sync"); now != "0s" { // it has no effect on a node, and earlier releases refuse it
 		set("lazy-sync", "0s", now)
 	}
@@ -226,7 +238,7 @@ func (p *Plan) joinURLs(ctx context.Context) []string {
 		}
 	}
 	for _, m := range p.members(p.isUp) {
-		if p.isLed() && !p.isOwn(m) {
+		if p.isLed() && !p.isOwn(m) && !p.New {
 			urls = append(urls, m.PeerURLs...)
 		}
 	}

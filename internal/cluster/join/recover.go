@@ -15,6 +15,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/printable"
+	"github.com/keelson-io/keelson/internal/base/units"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
@@ -76,9 +77,8 @@ func (p *Plan) planForce(ctx context.Context) {
 		}
 		return err
 	})
-	if revision := p.Sides[0].Revision; revision > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("This node's data ends at revision %d.", revision))
-	}
+	p.Notes = append(p.Notes, fmt.Sprintf("This node's data ends at revision %d. Its last write was %s ago, at %s.",
+		p.Sides[0].Revision, units.Span(time.Since(p.Written).Abs()), p.Written.UTC().Format(time.RFC3339)))
 	p.Notes = append(p.Notes, "No answer came from "+labels(p.members(p.isAbsent))+". Writes that only those nodes have are lost.",
 		"If they are merely unreachable from here, they may still be serving, and this would split the cluster.")
 	p.noteLaterBackup(ctx)

@@ -8,21 +8,18 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/restore"
 	"github.com/keelson-io/keelson/internal/base/durable"
-	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/config/generated"
 	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/internal/storage/layout"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 func (p *Plan) add(text string, do func(context.Context) error) {
@@ -47,11 +44,15 @@ func remove(path string) error {
 
 // planSteps lists the steps: first those that all jobs share, then those of the job.
 func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, settings [][2]string) error {
-	p.planRemovals(gone)
+	p.planList()
+	for _, m := range gone {
+		p.add("remove the member "+label(m), func(ctx context.Context) error { return p.removeMember(ctx, m.ID) })
+	}
 	if p.Node.ForceNewCluster {
 		p.add("turn off "+forceSetting, func(context.Context) error { return p.generate([][2]string{{forceSetting, ""}}) })
 	}
 	if p.keepsRunning(settings) {
+		p.planSettings(settings)
 		if !p.Serving && !p.Waiting {
 			return p.awaitNode(ctx, time.Now()) // it is catching up
 		}
@@ -70,22 +71,11 @@ func (p *Plan) planSteps(ctx context.Context, gone []clusterspec.Member, setting
 	return p.planStart(ctx)
 }
 
-func (p *Plan) planRemovals(gone []clusterspec.Member) {
-	for _, m := range gone {
-		isPresent := hasID(p.listed(), m.ID)
-		p.add("remove the member "+label(m), func(ctx context.Context) error {
-			if err := p.links.DeclareGone(ctx, p.data, m, isPresent); err != nil || !isPresent {
-				return err
-			}
-			return p.removeMember(ctx, m.ID)
-		})
-	}
-}
-
-// keepsRunning reports whether the server runs, and needs no restart.
+// keepsRunning reports whether the server runs, and needs no restart. One that serves reads its settings at its next start.
 func (p *Plan) keepsRunning(settings [][2]string) bool {
 	keepsData := p.Job == JobKeep || p.Job == JobFound && !p.grows()
-	return keepsData && p.Running && len(settings) == 0 && !p.needsSeat()
+	isInPlace := p.Serving && !p.hasMoved()
+	return keepsData && p.Running && (len(settings) == 0 || isInPlace) && !p.needsSeat()
 }
 
 func (p *Plan) needsSeat() bool { return p.hasMoved() && !p.seated }
@@ -97,6 +87,11 @@ func (p *Plan) planReconfiguration(ctx context.Context, settings [][2]string) er
 	}
 	p.add("stop keelson, if it runs", func(ctx context.Context) error { return p.Systemctl(ctx, "stop keelson") })
 	p.planRequest()
+	p.planSettings(settings)
+	return p.planAccess(ctx, settings)
+}
+
+func (p *Plan) planSettings(settings [][2]string) {
 	if len(settings) > 0 {
 		text := "update " + generated.Path(p.ConfigFile) + ":"
 		for _, setting := range settings {
@@ -104,14 +99,13 @@ func (p *Plan) planReconfiguration(ctx context.Context, settings [][2]string) er
 		}
 		p.add(text, func(context.Context) error { return p.generate(settings) })
 	}
-	return p.planAccess(ctx, settings)
 }
 
 // planOwnData removes what keeps this machine from serving its own data.
 func (p *Plan) planOwnData() error {
 	if p.needsSeat() {
 		p.add("record that "+label(p.Own)+" has moved to this machine", func(context.Context) error {
-			return memberfile.Take(p.Host, p.DataDir, nil)
+			return memberfile.Take(p.Host, p.DataDir, nil, roster.Roster{})
 		})
 	}
 	if claimed := filepath.Join(p.DataDir, layout.Claimed); exists(claimed) {
@@ -151,29 +145,6 @@ func (p *Plan) planStart(ctx context.Context) error {
 	return nil
 }
 
-// removeMember waits for a leader that has not been connected to the others for long enough, as after an election.
-func (p *Plan) removeMember(ctx context.Context, id uint64) error {
-	for began := time.Now(); ; {
-		err := p.peers.Remove(ctx, p.Leader, id)
-		if !errors.Is(err, raftlog.ErrUnhealthy) || time.Since(began) > electionTime || !jobs.Sleep(ctx, time.Second) {
-			return err
-		}
-	}
-}
-
-// planOwnFile protects from a template the settings that an earlier release's migration has put into the operator's file.
-func (p *Plan) planOwnFile() {
-	if stored, err := generated.Read(p.ConfigFile); err != nil || stored["token-file"].Value != "" {
-		return
-	}
-	var settings [][2]string
-	for _, key := range []string{"listen-peer-urls", "join", "cluster-size", "token-file"} {
-		settings = append(settings, [2]string{key, p.Setting(key)})
-	}
-	text := "copy the cluster's settings to " + generated.Path(p.ConfigFile)
-	p.Steps = slices.Insert(p.Steps, 0, switchover.Step{Text: text, Do: func(context.Context) error { return p.generate(settings) }})
-}
-
 // checkPeerPort finds another program on the port, such as etcd.
 func (p *Plan) checkPeerPort(ctx context.Context) error {
 	if p.Running || p.Node.TokenFile != "" && p.Systemctl(ctx, "is-active keelson") == nil {
@@ -211,20 +182,7 @@ func (p *Plan) planAdd() error {
 	if former := p.members(p.isHere); len(former) > 0 {
 		text += ", in place of " + labels(former)
 	}
-	p.add(text, func(ctx context.Context) error {
-		if len(p.Node.ListenPeerURLs)+len(p.Node.InitialAdvertisePeerURLs) == 0 {
-			return p.start(ctx)
-		}
-		// With such settings, the server takes a node beyond the size for a rehearsal.
-		if err := p.generate([][2]string{{"cluster-size", "0"}}); err != nil {
-			return err
-		}
-		failure := p.start(ctx)
-		return errors.Join(failure, p.generate([][2]string{{"cluster-size", strconv.Itoa(p.size(JobAdd, p.Node.ClusterSize))}}))
-	})
-	if p.Settings == nil {
-		p.Notes = append(p.Notes, "The cluster does not tell its settings: give this node the same backup settings and limits yourself.")
-	}
+	p.add(text, p.startInvited)
 	return nil
 }
 
@@ -238,6 +196,17 @@ func (p *Plan) planSnapshotDir(settings [][2]string) {
 
 func (p *Plan) lacksSnapshotDir(dir string) bool {
 	return filepath.IsAbs(dir) && strings.HasPrefix(filepath.Base(dir), switchover.SnapshotFolder) && !exists(p.Root+dir)
+}
+
+// startInvited starts a node that is no member. The cluster admits it even if this machine has left before.
+func (p *Plan) startInvited(ctx context.Context) error {
+	if err := restore.MakeDirectory(p.DataDir, p.User); err != nil {
+		return err
+	}
+	if err := memberfile.Invite(p.DataDir, p.list.Size); err != nil {
+		return err
+	}
+	return p.start(ctx)
 }
 
 func (p *Plan) start(ctx context.Context) error {

@@ -3,43 +3,48 @@ package join
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/migrate/switchover"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// unsteadyPeers refuse a removal until a time.
-type unsteadyPeers struct {
+// electingPeers refuse removals until a time, and then have another leader.
+type electingPeers struct {
 	Peers
 	until   time.Time
-	refusal error
+	removed []uint64
 }
 
-func (u unsteadyPeers) Remove(context.Context, clusterspec.Member, uint64) error {
-	if time.Now().Before(u.until) {
-		return u.refusal
+func (e *electingPeers) Look(context.Context, []string, []string) (view clusterspec.View, _ error) {
+	if !time.Now().Before(e.until) {
+		view.Leader.ID = 2
 	}
+	return view, nil
+}
+
+func (e *electingPeers) Remove(_ context.Context, leader clusterspec.Member, id uint64) error {
+	if leader.ID != 2 {
+		return raftlog.ErrUnhealthy
+	}
+	e.removed = append(e.removed, id)
 	return nil
 }
 
-// Just after an election or a restart, the leader does not trust its connections yet.
+// A leader hands over its role before it leaves, and a new one does not trust its connections yet.
 func TestRemovalWaitsForSteadyCluster(t *testing.T) {
-	other := errors.New("no such member")
-	for _, tt := range []struct {
-		lasts         time.Duration
-		refusal, want error
-	}{
-		{5 * time.Second, raftlog.ErrUnhealthy, nil},
-		{time.Hour, raftlog.ErrUnhealthy, raftlog.ErrUnhealthy},
-		{5 * time.Second, other, other},
-	} {
+	for lasts, want := range map[time.Duration][]uint64{5 * time.Second: {1}, time.Hour: nil} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &Plan{peers: unsteadyPeers{until: time.Now().Add(tt.lasts), refusal: tt.refusal}}
-			if err := p.removeMember(t.Context(), 3); !errors.Is(err, tt.want) {
-				t.Errorf("%v for %v: %v", tt.refusal, tt.lasts, err)
+			peers := &electingPeers{until: time.Now().Add(lasts)}
+			p := &Plan{Machine: new(switchover.Machine), peers: peers}
+			p.Leader.ID = 1
+			err := p.removeMember(t.Context(), 1)
+			if !slices.Equal(peers.removed, want) || errors.Is(err, raftlog.ErrUnhealthy) != (want == nil) {
+				t.Errorf("after an election of %v, %v are removed: %v", lasts, peers.removed, err)
 			}
 		})
 	}

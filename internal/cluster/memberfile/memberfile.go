@@ -9,10 +9,12 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/system"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 )
 
@@ -23,6 +25,9 @@ type Seat struct {
 	Founder  bool           `json:"founder,omitempty"` // the operator has chosen this data to start the cluster again
 	First    bool           `json:"first,omitempty"`   // the operator has chosen this single server to grow into a cluster
 	Former   uint64         `json:"former,omitempty"`  // the removed member in whose place the node joins again
+	Retired  string         `json:"retired,omitempty"` // why its cluster has said that it stays out for good
+	Yielded  time.Time      `json:"yielded,omitzero"`  // of the last recovery for which the node has stopped
+	Legacy   roster.Legacy  `json:"legacy,omitzero"`   // for a restore
 }
 
 // Load returns the seat of the data directory dir. It is zero if there is none, or it cannot be read.
@@ -45,17 +50,23 @@ func holder(h system.Host, dir string) lineage.Writer {
 func IsHere(h system.Host, dir string) bool { return Load(dir).Holder.Is(holder(h, dir)) }
 
 // Take records that the member runs here, with others at peerURLs. A founder keeps its record until it is joined.
-func Take(h system.Host, dir string, peerURLs []string) error {
-	s := Seat{PeerURLs: peerURLs}
-	if len(peerURLs) == 0 {
-		s = Load(dir)
+func Take(h system.Host, dir string, peerURLs []string, r roster.Roster) error {
+	s := Load(dir)
+	if len(peerURLs) > 0 {
+		s = Seat{PeerURLs: peerURLs, Yielded: s.Yielded, Legacy: s.Legacy}
+	}
+	if r.Exists() {
+		s.Legacy = r.Legacy()
 	}
 	s.Holder = holder(h, dir)
 	return s.save(dir)
 }
 
 // Appoint makes the data in dir the founder.
-func Appoint(dir string) error { return Seat{PeerURLs: Load(dir).PeerURLs, Founder: true}.save(dir) }
+func Appoint(dir string) error {
+	s := Load(dir)
+	return Seat{PeerURLs: s.PeerURLs, Legacy: s.Legacy, Founder: true}.save(dir)
+}
 
 // MakeFirst lets the single server in dir start a cluster without waiting for the other nodes.
 func MakeFirst(dir string) error { return Seat{First: true}.save(dir) }
@@ -64,6 +75,23 @@ func MakeFirst(dir string) error { return Seat{First: true}.save(dir) }
 func Return(dir string, former uint64) error {
 	s := Load(dir)
 	s.Former, s.Founder, s.First = former, false, false
+	return s.save(dir)
+}
+
+// Retire records why the node stays out for good. An empty reason takes that back.
+func Retire(dir, why string) error {
+	s := Load(dir)
+	if s.Retired == why {
+		return nil
+	}
+	s.Retired = why
+	return s.save(dir)
+}
+
+// Yield records that the node has stopped for the recovery of this time.
+func Yield(dir string, recovery time.Time) error {
+	s := Load(dir)
+	s.Yielded = recovery
 	return s.save(dir)
 }
 

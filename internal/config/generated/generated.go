@@ -2,7 +2,7 @@
 // configuration file, so that the operator can replace that file from a template.
 //
 // The later change wins. A generated setting records the value that the configuration file had at the
-// time, and applies unless that file now has a different value.
+// time, and applies unless that file now has a different value. Only SizeKey never overrides that file.
 package generated
 
 import (
@@ -23,6 +23,9 @@ import (
 )
 
 const header = "# Written by keelson's commands. Keep this file. To change a setting, give it a new value in %s.\n"
+
+// SizeKey is the setting that says how many nodes found a cluster. The operator's own value also resizes the cluster.
+const SizeKey = "cluster-size"
 
 // Setting is a value in the syntax of its flag.
 type Setting struct {
@@ -82,7 +85,7 @@ func (s Settings) InEffect(config []byte) map[string]string {
 	own, values := ownValues(config), map[string]string{}
 	for key, setting := range s {
 		now, isSet := own[key]
-		unchanged := setting.Replaces != nil && *setting.Replaces == now
+		unchanged := setting.Replaces != nil && *setting.Replaces == now && key != SizeKey
 		if !isSet || unchanged {
 			values[key] = setting.Value
 		}

@@ -68,6 +68,8 @@ type Machine struct {
 	Node      driver.ClusterConfig
 	Setting   func(name string) string
 	HasS3Keys bool
+	// IsOperators reports whether a flag has its value from the operator, and not from the generated settings.
+	IsOperators func(name string) bool
 	// Catalog returns the service's backups, and the service as their writer.
 	Catalog func(ctx context.Context) (lineage.Catalog, lineage.Writer, error)
 	// OpenStore opens a directory or a bucket with the service's S3 settings.

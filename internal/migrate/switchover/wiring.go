@@ -91,16 +91,16 @@ func (m *Machine) wired(onKubeadm bool) *Plan {
 	return &Plan{Machine: m, journal: journal{Kubeadm: onKubeadm, OnKeelson: true, Cluster: new(clusterMove)}, toKeelson: true}
 }
 
-// CheckJoin fails if Kubernetes on this machine cannot be pointed at a cluster. It reports whether a migration has made the machine a node.
-func (m *Machine) CheckJoin() (migrated bool, _ error) {
+// CheckJoin fails if Kubernetes on this machine cannot be pointed at a cluster.
+func (m *Machine) CheckJoin() error {
 	stored, err := readJournal(os.DirFS(m.Root + "/"))
 	if err != nil {
-		return false, err
+		return err
 	}
 	if stored.Unfinished {
-		return false, ErrUnfinished.Errorf("a migration has not finished on this machine: see keelson status")
+		return ErrUnfinished.Errorf("a migration has not finished on this machine: see keelson status")
 	}
-	return stored.Cluster != nil, m.checkNoDatastore()
+	return m.checkNoDatastore()
 }
 
 // checkNoDatastore refuses a machine whose Kubernetes has data elsewhere. It may be another cluster's, or the only copy.

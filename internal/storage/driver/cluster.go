@@ -21,7 +21,7 @@ const (
 // DefaultClusterToken is the default of etcd.
 const DefaultClusterToken = "etcd-cluster"
 
-// ClusterConfig has the fields of embed.ClusterConfig, and two of embed.Internal. They are described there.
+// ClusterConfig has the fields of embed.ClusterConfig, and three of embed.Internal. They are described there.
 type ClusterConfig struct {
 	InitialCluster           string
 	InitialClusterState      string
@@ -31,11 +31,12 @@ type ClusterConfig struct {
 
 	DiscoverySRV, DiscoverySRVName string
 
-	TokenFile   string
-	Join        []string
-	ClusterSize int
-	Shared      map[string]string
-	Inherit     func(peerURL string, shared map[string]string) error
+	TokenFile     string
+	Join          []string
+	ClusterSize   int
+	SizeGenerated bool
+	Shared        map[string]string
+	Inherit       func(peerURL string, shared map[string]string) error
 
 	Witness string
 

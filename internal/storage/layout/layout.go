@@ -40,6 +40,7 @@ const (
 	Retentions     = "longer-retentions"      // the backups and the history that a single server has had, and its longer retentions
 	LastDatastore  = "last-datastore"         // the shared database that the server has used, so that it refuses to start without that data
 	Seat           = "seat"                   // a member's machine, and the addresses of the others
+	Invited        = "invited"                // a person wants this empty node to join: see memberfile.Invitation
 	Inherited      = "inherited-settings"     // those of the cluster that the node has joined: see package generated
 	Recovering     = "recovering"             // keelson join --recover has not finished: see memberfile.Request
 	Rehearsal      = "rehearsal"              // the data is from keelson restore --to, and must stay apart from production

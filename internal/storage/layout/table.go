@@ -101,6 +101,7 @@ var Table = []Entry{
 	{Crashes, "internal/base/startup", Label, Missing, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{LastDatastore, "pkg/embed", Label, Refused, Remove, Remove, Keep, Keep, Omit, Guarded},
 	{Seat, "internal/cluster/memberfile", Loose, Missing, Update, Update, Keep, Update, Omit, Guarded},
+	{Invited, "internal/cluster/memberfile", Loose, NotRead, Keep, Keep, Replace, Keep, Omit, Guarded},
 	{Recovering, "internal/cluster/memberfile", Loose, Worst, Keep, Keep, Keep, Keep, Omit, Guarded},
 	{Inherited, "internal/config/generated", Loose, Refused, Keep, Keep, Keep, Keep, Omit, Guarded}, // Missing without permission
 	{Purges, "internal/purge/ledger", Loose, Reported, Replace, Remove, Keep, Keep, Omit, Guarded},

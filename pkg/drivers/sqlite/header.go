@@ -57,8 +57,8 @@ func checkFile(path string) error {
 	case id != applicationID:
 		return fmt.Errorf("%w: its application_id is %#x, not %#x", ErrForeign, id, applicationID)
 	}
-	if version := sqlitefile.Schema(int64(binary.BigEndian.Uint32(header[sqlitefile.AtUserVersion:]))); version > int64(len(migrations)) {
-		return newer(version, len(migrations))
+	if version := sqlitefile.Schema(int64(binary.BigEndian.Uint32(header[sqlitefile.AtUserVersion:]))); version > raisedVersion {
+		return newer(version, raisedVersion)
 	}
 	if header[sqlitefile.AtWriteVersion] > 2 {
 		return fmt.Errorf("%w: its write version is %d, not 2", errHeader, header[sqlitefile.AtWriteVersion])

@@ -248,6 +248,7 @@ func (l *Log) takeJournal(copied bool) error {
 		return err
 	}
 	l.spill.noted = sqlitefile.IsLazy(version)
+	l.raised.Store(sqlitefile.Schema(version) == raisedVersion)
 	path := l.path + journalSuffix
 	j, err := readJournal(path, version, l.head.position.Load())
 	if l.journal.optional && errors.Is(err, sqlitefile.ErrMissing) {

@@ -83,7 +83,7 @@ func (l *Log) writeMark() (err error) {
 		l.header, err = os.OpenFile(l.path, os.O_WRONLY, 0)
 	}
 	if err == nil {
-		version := binary.BigEndian.AppendUint32(nil, uint32(versionOf(true, l.spill.noted)))
+		version := binary.BigEndian.AppendUint32(nil, uint32(l.versionOf(true, l.spill.noted)))
 		_, err = l.header.WriteAt(version, sqlitefile.AtUserVersion)
 	}
 	if err == nil {

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,6 +66,25 @@ var migrations = []func(*conn) error{
 	},
 }
 
+// raisedVersion has the tables of the last migration. It keeps older releases from a node whose Raft log they cannot read.
+// The next migration must be preceded by an empty one.
+const raisedVersion = 3
+
+// RaiseVersion sets the schema version to raisedVersion. It is as durable as a batch.
+func (l *Log) RaiseVersion(ctx context.Context) error {
+	if l.raised.Load() {
+		return nil
+	}
+	if err := l.acquire(ctx); err != nil {
+		return err
+	}
+	defer l.release()
+	l.raised.Store(true)
+	err := l.noteSpill(l.spill.noted, nil) // it writes the whole version
+	l.raised.Store(err == nil)
+	return err
+}
+
 // journaledVersion is added to the schema version while other files may have batches that the
 // database file lacks (mark.go). So a release without a journal refuses the database, instead of
 // missing them.
@@ -72,11 +92,14 @@ const journaledVersion = 100
 
 // writeVersion sets the schema version, with the mark and the note of the spill.
 func (l *Log) writeVersion(journaled, spilled bool) error {
-	return l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", versionOf(journaled, spilled)))
+	return l.writer.exec(fmt.Sprintf("PRAGMA user_version=%d", l.versionOf(journaled, spilled)))
 }
 
-func versionOf(journaled, spilled bool) int {
+func (l *Log) versionOf(journaled, spilled bool) int {
 	version := len(migrations)
+	if l.raised.Load() {
+		version = raisedVersion
+	}
 	if journaled {
 		version += journaledVersion
 	}
@@ -98,10 +121,10 @@ func migrate(c *conn, steps []func(*conn) error) error {
 		return err
 	}
 	version := sqlitefile.Schema(stored)
-	if version > int64(len(steps)) {
-		return newer(version, len(steps))
+	if supported := max(len(steps), raisedVersion); version > int64(supported) {
+		return newer(version, supported)
 	}
-	if version == int64(len(steps)) {
+	if version >= int64(len(steps)) {
 		return nil
 	}
 	if err := c.exec("BEGIN IMMEDIATE"); err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/sirupsen/logrus"
 
@@ -83,6 +84,8 @@ const (
 // Lock order: compaction.one, writer.token, journal.mu or checkpoints.mu, scans.mu,
 // connections of readers.
 type Log struct {
+	raised atomic.Bool // the file has raisedVersion
+
 	fileSet   // files.go
 	lifecycle // lifecycle.go
 

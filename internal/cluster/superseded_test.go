@@ -1,0 +1,21 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+)
+
+func TestOutageCovers(t *testing.T) {
+	at := time.Unix(1e9, 0)
+	night := outage{From: at, To: at.Add(8 * time.Hour)}
+	for after, want := range map[time.Duration]bool{-time.Hour: false, time.Second / 2: false, time.Hour: true, 9 * time.Hour: false} {
+		if got := night.covers(&clusterspec.Recovery{Time: at.Add(after)}); got != want {
+			t.Errorf("a recovery %v after the last write: %t", after, got)
+		}
+	}
+	if night.covers(nil) || (outage{To: night.To}).covers(&clusterspec.Recovery{Time: at}) {
+		t.Error("an outage covers no recovery, or one although its beginning is unknown")
+	}
+}
