@@ -5,7 +5,7 @@
 //
 //	plan        a site and a list of incidents, from a seed         simulation_test.go
 //	incidents   faults and procedures, which may overlap            incidents_test.go
-//	            those with their own checks, by subject             {lineage,purge,alarms,snapshots,policy,witness}_test.go
+//	            those with their own checks, by subject             {members,lineage,purge,alarms,snapshots,policy,witness}_test.go
 //	operator    follows the printed advice until all is well        operator_test.go
 //	clients     write, watch, hold locks and register Nodes         clients_test.go
 //	rules       what must hold afterwards                           rules_test.go

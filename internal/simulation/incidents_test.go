@@ -67,6 +67,10 @@ var incidents = []incident{
 	{"retired-beside-join", 6, (*actor).retiredBesideJoin, hasReplaced, calm},
 	{"refused-return", 2, (*actor).refusedReturn, canShrink, calm},
 	{"old-nodes-return", 6, (*actor).oldNodesReturn, hasOutlived, calm},
+	{"playbook", 8, (*actor).playbook, hasOnlyWanted, calm},
+	{"reboots-without-nodes", 2, (*actor).rebootsWithoutNodes, hasSpare, calm},
+	{"lingering", 3, (*actor).lingering, hasSpare, calm},
+	{"repeated-removal", 3, (*actor).repeatedRemoval, hasSpare, calm},
 	{"longer-retention", 2, (*actor).longerRetention, nil, wholeSite},
 
 	{"dead-disks", 2, (*actor).deadDisks, canStartEmpty, calm},
@@ -194,10 +198,14 @@ func (a *actor) bootAll(all []*machine) {
 // provision boots a new machine, which has the package and the token.
 func (a *actor) provision() *machine {
 	m := a.takeAll([]*machine{a.newMachine(wanted)})[0]
+	a.prepare(m)
+	return m
+}
+
+func (a *actor) prepare(m *machine) {
 	m.joinArgs = []string{}
 	a.configure(m, a.site.templated)
 	m.boot()
-	return m
 }
 
 func (a *actor) kill() {
@@ -448,13 +456,14 @@ func (a *actor) grow() {
 		a.site.witness = true
 		a.configure(a.with(wanted)[0], true)
 	}
+	byList := before == 1 || a.maybe()
 	for range a.site.nodes - before {
-		if m := a.provision(); before > 1 {
+		if m := a.provision(); !byList {
 			m.joinAny()
 		}
 	}
 	switch {
-	case before == 1:
+	case byList:
 		a.found(shuffled(a.random, a.with(wanted)))
 	case slices.ContainsFunc(a.with(wanted), func(m *machine) bool { return m.joinArgs != nil }):
 		a.awaitsResize = true
@@ -470,7 +479,7 @@ func (a *actor) shrink() {
 		if !a.clients.deleteNode(m) {
 			return
 		}
-		if _, ok := all[len(all)-1].run("member", "remove", m.name); !ok {
+		if _, ok := all[len(all)-1].run("member", "remove", m.handle()); !ok {
 			return
 		}
 		a.site.nodes--
@@ -502,10 +511,10 @@ func (a *actor) replace() {
 	if a.maybe() && a.clients.deleteNode(old) {
 		a.sleep(15 * time.Second)
 	}
-	how := oneOf(a.random, "by name", "by URL", "with --replace")
+	how, words := oneOf(a.random, "by name", "by URL", "with --replace"), map[string]string{"by name": old.handle(), "by URL": old.peerURL()}
 	if member := a.serving(); member == nil || how == "with --replace" {
 		m.replaces = []*machine{old}
-	} else if _, ok := member.run("member", "remove", map[string]string{"by name": old.name, "by URL": old.peerURL()}[how]); ok {
+	} else if _, ok := member.run("member", "remove", words[how]); ok {
 		a.declareGone(old, how)
 	}
 	m.joinAny()
@@ -551,7 +560,10 @@ func (a *actor) deletedNode() {
 // retiredBoots switches the old machines on by accident. They stay on, because nobody notices.
 func (a *actor) retiredBoots() {
 	off := slices.DeleteFunc(a.with(retired, dead, gone), func(m *machine) bool { return m.on || m.busy || !m.enabled })
-	a.bootAll(a.takeAll(off))
+	for _, m := range a.takeAll(off) {
+		a.bootRetired(m)
+		a.pause(10 * time.Second)
+	}
 	a.sleep(30 * time.Second)
 }
 
@@ -564,7 +576,7 @@ func (a *actor) retiredBesideReboot() {
 	a.expectRetiredOut()
 	m.boot()
 	if !a.within(time.Minute, func() bool { return a.clients.put(m, "") }) {
-		a.fail(ruleHeals, "%s has not got its place back", m)
+		a.fail(ruleMember, "%s has not got its place back", m)
 	}
 }
 
@@ -585,11 +597,13 @@ func (a *actor) refusedReturn() {
 	a.powerOff(m)
 	a.clients.deleteNode(m)
 	a.sleep(20 * time.Second)
+	word := m.handle()
+	m.hasUsedName, a.mistaken = true, true
 	if a.maybe() {
 		id, _, err := raftlog.Identify(m.dataDir())
 		check(errors.Join(err, memberfile.Return(m.dataDir(), id.Node)))
 	}
-	if _, ok := a.serving().run("member", "remove", m.peerURL()); !ok {
+	if _, ok := a.serving().run("member", "remove", word); !ok {
 		a.fail(ruleAdvice, "a removed member cannot be declared gone")
 	}
 	m.boot()
@@ -601,11 +615,15 @@ func (a *actor) refusedReturn() {
 
 // expectRetiredOut boots the machines that have been retired so far. None may get new data.
 func (a *actor) expectRetiredOut() {
-	old := slices.DeleteFunc(a.with(retired), func(m *machine) bool { return !m.enabled || m.busy || m.isBlank() })
+	old := slices.DeleteFunc(a.with(retired), func(m *machine) bool { return !m.enabled || m.busy || m.on || m.forgotten && m.isBlank() })
 	secret := fmt.Sprint(a.random.Uint64())
 	a.within(time.Minute, func() bool { return a.clients.put(a.clients.anyMachine(), secret) })
 	for _, m := range old {
-		m.boot()
+		if m.forgotten {
+			m.boot()
+		} else {
+			a.bootRetired(m)
+		}
 	}
 	a.sleep(30 * time.Second)
 	for _, m := range old {
@@ -616,7 +634,7 @@ func (a *actor) expectRetiredOut() {
 	a.powerOff(old...)
 }
 
-// isBlank reports whether m's disk has no trace of a membership. It then counts as a new node, as docs/join.md says.
+// isBlank reports whether m's disk has no trace of a membership. Only the cluster can recognize it then.
 func (m *machine) isBlank() bool {
 	_, isMember, err := raftlog.Identify(m.dataDir())
 	return err == nil && !isMember && memberfile.Load(m.dataDir()).Former == 0
@@ -630,6 +648,8 @@ func (a *actor) oldNodesReturn() {
 		a.lineage.copied, a.split = true, true
 	}
 	a.bootAll(old)
+	a.sleep(10 * time.Second)
+	a.expectHeldBack(old)
 	a.pause(2 * time.Minute)
 	a.powerOff(old...)
 }

@@ -15,17 +15,7 @@ type knownFailure struct {
 	plan  string // a short one that usually ends in it
 }
 
-var knownFailures = []knownFailure{
-	// A leader records its own new address only when another member confirms it, and a newcomer calls the recorded one.
-	// So one of two nodes that moves while it runs alone cannot add a node until the lost member is removed.
-	{
-		name: "lone leader at a new address",
-		rule: ruleAdvice,
-		signs: `BROKEN: [^\n]*: alone, down, endpoint remain:\n.*` +
-			`waiting to join a cluster: the leader has not told its settings: [^\n]* no answer within`,
-		plan: "1799156762 new-address:194293 lost-disk:917619 +new-address:202113",
-	},
-}
+var knownFailures []knownFailure
 
 func findKnown(r *result) *knownFailure {
 	for i, k := range knownFailures {

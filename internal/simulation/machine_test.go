@@ -56,6 +56,10 @@ type machine struct {
 	beaten   time.Time  // its last heartbeat
 	alarmed  time.Time  // since when its status has had a problem that only the operator can clear
 	returned time.Time  // when its server first started although it was no longer wanted
+
+	hasUsedName  bool // the operator has removed a member with its name
+	forgotten    bool // the site has lost writes since it left, perhaps with the record of that
+	sleptThrough bool // it has been off since before the site's last recovery
 }
 
 type role int
@@ -69,7 +73,14 @@ const (
 	stray                // a clone or a drill
 )
 
-func (m *machine) String() string     { return m.name }
+// String tells machines with one name apart.
+func (m *machine) String() string {
+	if unique := filepath.Base(m.root); unique != m.name {
+		return m.name + "/" + unique
+	}
+	return m.name
+}
+
 func (m *machine) dataDir() string    { return m.root + "/var/lib/keelson" }
 func (m *machine) configFile() string { return m.root + "/etc/keelson/keelson.yaml" }
 func (m *machine) peerURL() string    { return "https://" + m.ip.String() + ":2380" }

@@ -96,7 +96,9 @@ func (m *machine) join() bool {
 	if ok {
 		m.joinArgs = nil
 		for _, old := range m.replaces {
-			m.w.declareGone(old, "with --replace")
+			if !strings.Contains(out, "--replace has no effect") {
+				m.w.declareGone(old, "with --replace")
+			}
 		}
 		m.replaces = nil
 		return true
@@ -105,11 +107,16 @@ func (m *machine) join() bool {
 	if strings.Contains(out, "stop keelson on all nodes of the one to give up") && m.w.stopOthers() {
 		return m.join()
 	}
-	switch lost := m.w.named(regexp.MustCompile(`add --replace=(\S+)`), out); {
+	var lost *machine
+	advised := advisedReplacement.FindStringSubmatch(out)
+	if advised != nil {
+		lost = m.w.named(advised[1])
+	}
+	switch {
 	case lost != nil && lost.role != wanted:
-		flag, m.replaces = "--replace="+lost.name, append(m.replaces, lost)
+		flag, m.replaces = advised[2], append(m.replaces, lost)
 	case lost == m: // it has lost both its data and its address
-		flag = "--replace=" + m.name
+		flag, m.hasUsedName = advised[2], true
 	case strings.Contains(out, "or omit the flag") && len(m.replaces) > 0: // a restore has forgotten the member
 		m.replaces, m.joinArgs = nil, slices.DeleteFunc(m.joinArgs, func(arg string) bool { return strings.HasPrefix(arg, "--replace") })
 		return m.join()
@@ -128,7 +135,7 @@ func (m *machine) join() bool {
 // joinAny is join with the address of a member that serves.
 func (m *machine) joinAny(flags ...string) bool {
 	for _, old := range m.replaces {
-		flags = append(flags, "--replace="+old.name)
+		flags = append(flags, "--replace="+old.handle())
 	}
 	m.joinArgs = append([]string{}, flags...)
 	var member *machine
@@ -143,11 +150,13 @@ func (m *machine) joinAny(flags ...string) bool {
 	return m.join()
 }
 
-// named returns the machine whose name is the submatch in text, or nil.
-func (w *world) named(pattern *regexp.Regexp, text string) *machine {
-	match := pattern.FindStringSubmatch(text)
-	if i := slices.IndexFunc(w.machines, func(m *machine) bool { return match != nil && m.name == match[1] }); i >= 0 {
-		return w.machines[i]
+// named returns the newest machine whose name is the first word of a label, or nil.
+func (w *world) named(label string) *machine {
+	name, _, _ := strings.Cut(label, " ")
+	for _, m := range slices.Backward(w.machines) {
+		if m.name == name {
+			return m
+		}
 	}
 	return nil
 }
@@ -163,9 +172,13 @@ func (m *machine) restart() {
 	})
 }
 
-// resize gives all nodes the site's size.
+// resize gives the cluster the site's size. Some operators also keep it in each node's settings.
 func (w *world) resize() {
 	w.awaitsResize = false
+	if member := w.serving(); member != nil && w.clients.random.IntN(3) > 0 {
+		member.run("member", "resize", fmt.Sprint(w.site.nodes))
+		return
+	}
 	for _, m := range w.with(wanted) {
 		w.note("%s gets cluster-size: %d", m, w.site.nodes)
 		m.set("cluster-size", fmt.Sprint(w.site.nodes))
@@ -224,7 +237,8 @@ func (w *world) settle() {
 // needsOperatorAnyway reports whether a finding does not come from the round's fault. An old machine that an earlier
 // round has left on may be found only now.
 func (w *world) needsOperatorAnyway(f finding) bool {
-	return f.Code == string(health.CodeNoVote) || f.Code == string(health.CodeRival) && w.hasUninvited()
+	isOld := f.Code == string(health.CodeRival) && w.hasUninvited() || f.Code == string(health.CodeKeptOut)
+	return isOld || f.Code == string(health.CodeNoVote)
 }
 
 // survey asks each wanted machine.
@@ -288,6 +302,7 @@ func (w *world) remedy(findings []finding, waited time.Duration) bool {
 }
 
 var (
+	advisedReplacement  = regexp.MustCompile(`(\S+) is down\. .* add (--replace=\S+)`)
 	advisedRemoval      = regexp.MustCompile(`keelson member remove (\S+)`)
 	stateBeforeRollback = regexp.MustCompile(`The state before the rollback.*\n\s*keelson restore (\S+(?: --timeline=\d+)?)`)
 	advisedRestore      = regexp.MustCompile(`run: keelson restore (.*?) \(`)
@@ -311,8 +326,10 @@ func (w *world) follow(f finding) bool {
 		w.resize()
 	case health.CodeTooMany:
 		return w.followSurplus(f)
+	case health.CodeKeptOut:
+		return w.followKeptOut(f)
 	case health.CodeNoVote:
-		node := w.named(regexp.MustCompile(`^(.*)$`), f.Node)
+		node := w.named(f.Node)
 		if node.role != wanted {
 			w.powerOff(node)
 		} else if w.clients.register(node, node.name, true) {
@@ -371,7 +388,7 @@ func (w *world) holderOf(path string, otherwise *machine) *machine {
 
 // followSetting puts back the backup settings that a node lacks.
 func (w *world) followSetting(f finding) bool {
-	node := w.named(regexp.MustCompile(`^(.*)$`), f.Node)
+	node := w.named(f.Node)
 	if node == nil || node.role != wanted || !f.says("estart it") && !f.says("etting") {
 		return false
 	}
@@ -384,13 +401,14 @@ func (w *world) followSetting(f finding) bool {
 // followDown removes a member that the operator does not want back.
 func (w *world) followDown(f finding) bool {
 	advised := advisedRemoval.FindStringSubmatch(f.Next)
-	node := w.named(regexp.MustCompile(`^(\S+)`), f.Node)
+	node := w.named(f.Node)
 	keeps := node != nil && node.role == wanted
 	if advised == nil || keeps && !node.isOtherMember(f.on.status()) {
 		return false
 	}
 	_, ok := f.on.run("member", "remove", advised[1])
 	if ok && keeps {
+		node.hasUsedName = true
 		node.restart() // it takes its name back, by which the rules know it
 	} else if ok && node != nil {
 		w.declareGone(node, "as advised")
@@ -406,13 +424,16 @@ func (m *machine) isOtherMember(r *health.Report) bool {
 // followSurplus removes a voter that the operator does not want, or else raises the size.
 func (w *world) followSurplus(f finding) bool {
 	for _, n := range f.on.status().Nodes {
-		if node := w.named(regexp.MustCompile(`^(cp\d+)`), n.Name); node != nil && node.role != wanted {
+		if node := w.named(strings.TrimSuffix(n.Name, "-renamed")); node != nil && node.role != wanted {
 			_, ok := f.on.run("member", "remove", n.ID)
 			if ok {
 				w.declareGone(node, "as a surplus")
 			}
 			return ok
 		}
+	}
+	if !f.says(fmt.Sprintf("has %d voter", w.site.nodes)) {
+		return false
 	}
 	w.resize()
 	return true
@@ -423,6 +444,9 @@ func (w *world) revive(f finding) bool {
 	m := f.on
 	switch {
 	case w.site.nodes > 1 && w.serving() != nil && m.joinArgs == nil:
+		if f.says("stays out") {
+			w.checkStaysOut(m)
+		}
 		return m.joinAny()
 	case f.says("keelson restore") && (w.site.nodes == 1 || w.serving() == nil):
 		return w.restore(m)
@@ -487,6 +511,9 @@ func (w *world) recover() bool {
 		}
 		if ok {
 			w.told, m.joinArgs = "keelson join --recover", nil
+			for _, old := range w.with(outlived) {
+				old.sleptThrough = old.returned.IsZero()
+			}
 			for _, other := range w.with(wanted) {
 				if other != m {
 					other.replaces = nil

@@ -28,6 +28,8 @@ const (
 	ruleOneCluster rule = "at most one cluster accepts writes"
 	ruleOneShipper rule = "one server writes the backup"
 	ruleGone       rule = "a machine that was replaced or declared gone gets no new data"
+	ruleMember     rule = "a machine that should be a member does not stay out"
+	ruleConverges  rule = "a playbook ends in exactly its cluster, and restarts no member"
 	ruleTolerance  rule = "the cluster survives the loss of as many machines as the operator was told"
 	ruleLease      rule = "no lease expires early"
 	ruleRenewal    rule = "a healthy cluster renews leases"
@@ -70,6 +72,9 @@ func (w *world) checkRules(r *health.Report) {
 	if w.doubt != "" && w.told == "" && !w.rewound {
 		w.fail(w.doubtRule, "%s", w.doubt)
 	}
+	for _, m := range w.with(retired, dead, gone) {
+		m.forgotten = m.forgotten || w.told != "" || w.rewound
+	}
 	w.round = round{tolerates: *r.Tolerates}
 }
 
@@ -94,6 +99,9 @@ func (w *world) checkTolerance(r *health.Report) {
 	}
 	if len(voters) > w.site.nodes && !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ClusterSize >= len(voters) }) {
 		w.fail(ruleReported, "all is well, but %v vote in a cluster of %d", voters, w.site.nodes)
+	}
+	if slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ClusterSize != r.Nodes[0].ClusterSize }) {
+		w.fail(ruleReported, "all is well, but %v disagree about the size", voters)
 	}
 	if left := len(voters) - len(strangers) - promised; len(strangers) > 0 && left <= len(voters)/2 {
 		w.fail(ruleTolerance, "all is well, but the majority of %v depends on %v, which the operator has retired", voters, strangers)

@@ -49,6 +49,7 @@ type round struct {
 	split         bool   // a second cluster may have served, which really lacks writes, and reports that through the shared backups
 	needsOperator bool   // an incident may not heal by itself
 	awaitsResize  bool   // the site has grown, and its nodes get the new size once all have joined
+	mistaken      bool   // the operator has removed a wanted machine
 	overlapped    bool   // incidents have begun while others were in progress
 	told          string // how the operator has learned that writes may be lost
 	doubt         string // a fault, unless data was lost
