@@ -152,7 +152,7 @@ func (m *machine) members(names ...string) map[string]member {
 func (m *machine) has(keys ...string) {
 	m.t.Helper()
 	got := strings.Fields(m.Run("etcdctl get --prefix '' --keys-only"))
-	got = slices.DeleteFunc(got, func(key string) bool { return strings.HasPrefix(key, ".keelson/nodes/") }) // records of former members
+	got = slices.DeleteFunc(got, func(key string) bool { return key == ".keelson/roster" }) // it has the former members
 	if !slices.Equal(got, keys) {
 		m.t.Errorf("the keys are %q, want %q", got, keys)
 	}

@@ -17,7 +17,8 @@ func TestJoinPage(t *testing.T) {
 
 func followJoinPage(t *testing.T, site *docspage.Site) {
 	page := docspage.Open(t, "docs/join.md")
-	page.Leave(t, "TestLostNodes runs it", "", "keelson join --replace", "keelson join --rejoin")
+	page.Leave(t, "TestLostNodes runs it", "", "keelson join --replace")
+	page.Leave(t, "TestJobs of package join has it", "A machine that stays out", "keelson join --recover")
 	page.Leave(t, "TestKubernetesJoinsFirst runs it", "If Kubernetes joins first", "keelson join --check")
 	cp1 := newServer(site)
 	nodes := []*docspage.Host{cp1, cp1.Host("cp2", "10.0.0.2"), cp1.Host("cp3", "10.0.0.3")}
@@ -27,6 +28,7 @@ func followJoinPage(t *testing.T, site *docspage.Site) {
 	copyKeys(cp1, nodes[2])
 	onAll(nodes, next())
 	cp1.Await(next())
+	cp1.Do(page.Steps(t, "Use a playbook")())
 
 	cp4, add := site.Host("cp4", "10.0.0.4"), page.Steps(t, "Add or replace a node")()
 	cp1.Run("scp -p /etc/keelson/token cp4:/etc/keelson/")
@@ -43,6 +45,12 @@ func followJoinPage(t *testing.T, site *docspage.Site) {
 	cp4.Until("systemctl show --property=ExecMainStatus keelson | grep =3")
 	cp4.PowerOff()
 	cp1.Await(next())
+	cp4.PowerOn()
+	cp4.Run(page.Take(t, "A machine that stays out", "keelson join") + " --yes")
+	cp1.Until("keelson status | grep '4 voters'")
+	cp1.Run("! keelson member remove cp4 && keelson member remove $(keelson member list | awk '/^cp4/ {print $2}')")
+	cp4.PowerOff()
+	cp1.Do(page.Steps(t, "The size of a cluster")())
 
 	renumber := page.Steps(t, "New addresses")()
 	for _, h := range nodes {
