@@ -135,9 +135,7 @@ func (t *Tracker) observe(ctx context.Context, read Read, c Cluster) (roster.Ros
 			return r, err
 		}
 		if v.hasNode = name != ""; v.hasNode {
-			r = r.Edit(m.ID, func(m *roster.Machine) {
-				m.Node = roster.Node{Name: name, Created: t.nodes[name].created, IPs: t.nodes[name].ips}
-			})
+			r = r.Link(m, roster.Node{Name: name, Created: t.nodes[name].created, IPs: t.nodes[name].ips})
 		} else if record.Node.Name != "" && !c.Ignores {
 			v.deleted = before.deleted + Interval
 		}
