@@ -81,7 +81,7 @@ var actions = []Row{{
 	Job: jobs.Rejoin, Page: "join.md",
 	Trigger: "This node starts, and learns that it was removed because its Node was deleted. Its place is still free.",
 	Changes: "It joins again, and deletes its old database once it has caught up.",
-	Without: "The node stays out until you run `keelson join --rejoin`.",
+	Without: "The node stays out until you run `keelson join`.",
 }, {
 	Job: jobs.DeadSessions, Page: "postgres.md",
 	Trigger: "A database session of keelson holds a lock, and its client has stopped responding.",
@@ -161,7 +161,8 @@ var noticeable = []Row{{
 	Changes: "The leader answers this node's clients.",
 }, {
 	Job: jobs.Rivals, Page: "cluster-recovery.md",
-	Trigger: "A node that started a cluster alone finds the cluster that it belongs to.",
+	Trigger: "A node that started a cluster alone finds the cluster that it belongs to. " +
+		"Or a node learns soon after its start that its cluster was recovered while it was off.",
 	Changes: "The node stops, and keeps its data.",
 }, {
 	Job: jobs.InheritSettings, Page: "join.md",

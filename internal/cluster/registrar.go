@@ -144,7 +144,7 @@ func (n *Node) RemoveMember(ctx context.Context, id uint64) error {
 	if err != nil {
 		return memberStatus(err)
 	}
-	if left := r.Machine(id).Left; left == roster.Claim || left == roster.Replaced {
+	if left := r.Machine(id).Left; left != "" && left != roster.Declared {
 		return memberStatus(cmp.Or(n.newest().SetRoster(ctx, r.Retire(id, roster.Declared)), raftlog.ErrMemberRemoved)) // as etcd answers
 	}
 	return n.dismiss(ctx, id, r.Retire(id, roster.Declared))

@@ -49,11 +49,12 @@ type rivals struct {
 	claiming sync.Mutex                // held while layout.Claimed or layout.Recovery is written
 
 	// Of superseded.go. CheckRecoveries sets them, and all but the first two then belong to watchRecoveries.
-	lastWrite, started time.Time
-	unread             FindRecoveries // nil once all backup locations have answered
-	read               time.Time      // the last attempt
-	inBackups          []clusterspec.Side
-	settled            time.Time // of the newest recovery that does not stop this node
+	slept     outage
+	started   time.Time
+	unread    FindRecoveries // nil once all backup locations have answered
+	read      time.Time      // the last attempt
+	inBackups []clusterspec.Side
+	settled   time.Time // of the newest recovery that does not stop this node
 }
 
 // strangerOptions protect a cluster from its first node after that node has lost its data.

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/startup"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/store"
 )
 
 // A node stops if it learns soon after its start that its cluster was recovered elsewhere while it was off. It learns that
@@ -33,31 +34,41 @@ const (
 
 // outage lasts from the last write that a node had at its start until that start.
 type outage struct {
-	From time.Time `json:"from"`
-	To   time.Time `json:"to"`
+	From     time.Time `json:"from"`
+	To       time.Time `json:"to"`
+	Revision int64     `json:"revision"`
 }
 
-// covers is false in doubt: a write's time has whole seconds.
+// covers reports whether a recovery has happened meanwhile, without this node's data. It is false in doubt: a write's time has
+// whole seconds.
 func (o outage) covers(r *clusterspec.Recovery) bool {
-	return r != nil && !o.From.IsZero() && r.Time.After(o.From.Add(time.Second)) && r.Time.Before(o.To)
+	if r == nil || o.From.IsZero() {
+		return false
+	}
+	return r.Time.After(o.From.Add(time.Second)) && r.Time.Before(o.To) && o.Revision < r.To
 }
 
 // outage uses the present clock, which may have been set since the start.
 func (r *rivals) outage() outage {
-	return outage{From: r.lastWrite, To: time.Now().Round(0).Add(-time.Since(r.started))}
+	o := r.slept
+	if !r.started.IsZero() {
+		o.To = time.Now().Round(0).Add(-time.Since(r.started))
+	}
+	return o
 }
 
 // FindRecoveries returns the recoveries of this data that the backup locations know of. With an error, it may know only some.
 type FindRecoveries func(context.Context) ([]clusterspec.Side, error)
 
-// CheckRecoveries precedes Serve. It fails if the cluster was recovered elsewhere after lastWrite, the time of the data's newest write.
-func (n *Node) CheckRecoveries(ctx context.Context, lastWrite time.Time, find FindRecoveries) error {
+// CheckRecoveries follows the loading of data, and precedes Serve. It fails if the cluster was recovered elsewhere meanwhile.
+func (n *Node) CheckRecoveries(ctx context.Context, data *store.Store, find FindRecoveries) error {
 	r := n.rivals
 	if !n.set.known || n.set.ForceNewCluster || !n.set.automatic {
 		return nil
 	}
-	r.lastWrite, r.started, r.unread = lastWrite, time.Now(), find
-	if r.started.Sub(lastWrite).Abs() < shortestOutage { // a restart need not wait for a bucket
+	r.slept.From, r.started, r.unread = data.LastWrite(), time.Now(), find
+	r.slept.Revision, _ = data.Revision()
+	if r.started.Sub(r.slept.From).Abs() < shortestOutage { // a restart need not wait for a bucket
 		return nil
 	}
 	startup.Wait(ctx, "checking the backups for a recovery of its cluster")
@@ -101,7 +112,7 @@ func (r *rivals) yield(ctx context.Context, to clusterspec.Side) error {
 	n, at := r.node, to.Recovery.Time
 	r.settled = at
 	seat := memberfile.Load(n.dir)
-	if own := memberfile.LoadRecovery(n.dir); !seat.Yielded.Before(at) || own != nil && !own.Time.Before(at) {
+	if !seat.Yielded.Before(at) || !to.Recovery.Follows(memberfile.LoadRecovery(n.dir)) {
 		return nil
 	}
 	own := n.profile()

@@ -108,7 +108,7 @@ func launch(ctx context.Context, set *settings) (*Server, error) {
 	}
 	err := s.open(ctx)
 	if err == nil && s.backend.node != nil {
-		err = s.backend.node.CheckRecoveries(ctx, s.backend.newest().store.LastWrite(), set.backups.FindRecoveries)
+		err = s.backend.node.CheckRecoveries(ctx, s.backend.newest().store, set.backups.FindRecoveries)
 	}
 	if err != nil {
 		s.closeListeners()

@@ -315,11 +315,11 @@ func (m *removal) remove(ctx context.Context, r *health.Report, conn *grpc.Clien
 	case m.target.Left == roster.Declared:
 		text = fmt.Sprintf("%s is not a member, so there is nothing to remove; the members are %s", typed, labels(r.Nodes))
 	case m.dryRun && m.target.Left != "":
-		text = fmt.Sprintf("would keep %s out, which was removed with its Node; nothing was changed", typed)
+		text = fmt.Sprintf("would keep %s out, which is no longer a member; nothing was changed", typed)
 	case m.dryRun:
 		text = fmt.Sprintf("would remove %s (%s) from the cluster; nothing was changed", name, id)
 	case m.target.Left != "":
-		text, changes = typed+" was removed with its Node, and now stays out even if it starts again", true
+		text, changes = typed+" was no longer a member, and now stays out even if it starts again", true
 	default:
 		changes = true
 	}

@@ -83,11 +83,9 @@ func (c Cluster) Admit(a roster.Applicant) (claim roster.Machine, _ error) {
 	taken := count(others, func(o clusterspec.Member) bool { return !o.Nonvoter || c.returns(o) }) // a learner is about to vote
 	hasAddress := func(o clusterspec.Member) bool { return roster.Overlap(o.PeerURLs, a.PeerURLs) }
 	switch {
-	case a.Invited, a.Former == 0 && m.Left == "":
+	case a.Invited, a.Former == 0 && (m.Left == "" || m.Left == roster.Lost):
 		return claim, nil
-	case m.Left == "":
-		return claim, ErrStaysOut.Errorf("a recovery has removed it, or its data is an old copy")
-	case m.IsGone(), c.isReplaced(m), c.isComplete(taken), slices.ContainsFunc(others, hasAddress):
+	case m.Left != roster.Claim, c.isReplaced(m), c.isComplete(taken), slices.ContainsFunc(others, hasAddress):
 		return claim, ErrStaysOut.Errorf("%s", Why(m.Left))
 	case !m.Is(a) && !roster.Overlap(m.PeerURLs, a.PeerURLs):
 		return claim, ErrStaysOut.Errorf("its data comes from another machine")
@@ -97,10 +95,13 @@ func (c Cluster) Admit(a roster.Applicant) (claim roster.Machine, _ error) {
 
 // Why says why a former member stays out.
 func Why(left roster.Reason) string {
-	if left == roster.Declared {
+	switch left {
+	case roster.Declared:
 		return "a person has removed it from the cluster"
+	case roster.Claim, roster.Replaced:
+		return "another machine has taken its place"
 	}
-	return "another machine has taken its place"
+	return "a recovery has removed it, or its data is an old copy"
 }
 
 // isSafe reports whether the members without a Node should vote: each lets the cluster survive a

@@ -291,6 +291,8 @@ func (w *world) boot(how string, number uint64) {
 func TestKeptOut(t *testing.T) {
 	for events, want := range map[string]string{
 		"":                           "",
+		"force:2 boot:2":             "n2 cp2",
+		"force:2 boot:2 wiped:2":     "",
 		"boot:3":                     "n3 cp3",
 		"boot:3 delete:3":            "n3 ",
 		"delete:3 wiped:3 kubelet:3": "n3 cp3",

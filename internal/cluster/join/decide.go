@@ -85,6 +85,11 @@ func (s situation) isHere(m clusterspec.Member) bool { return slices.Contains(m.
 
 func (s situation) hasMoved() bool { return len(s.Own.PeerURLs) > 0 && !s.isHere(s.Own) }
 
+// hasLeft reports whether the cluster has removed this machine's member, and so has all its writes. A recovery proves no such thing.
+func (s situation) hasLeft() bool {
+	return !s.Foreign && !slices.Contains([]roster.Reason{"", roster.Lost}, s.roster.Machine(s.Own.ID).Left)
+}
+
 // listed returns the best list of the members.
 func (s situation) listed() []clusterspec.Member {
 	if s.Members == nil {
@@ -143,7 +148,7 @@ func (s situation) job() (Job, error) {
 		return "", s.errNotNamed()
 	case serves && !s.Foreign && s.Original == "" && !wasRemoved:
 		return JobKeep, nil
-	case s.Rejoin, s.roster.Machine(s.Own.ID).Left != "" && !s.Foreign: // the cluster that has recorded that has all its writes
+	case s.Rejoin, s.hasLeft():
 		return JobAdd, s.checkLeader()
 	case s.Recover && s.retired != "":
 		return "", ErrRetired.Errorf("this machine is retired, because %s, so it lacks all later writes. Run this command on a member, "+

@@ -31,14 +31,14 @@ func (r Roster) Find(members []clusterspec.Member, word string, loose bool) (Mac
 	var live []Machine
 	var gone Machine
 	for _, m := range r.Follow(members).Machines {
-		if !m.IsGone() {
+		if m.isLive() {
 			choices = append(choices, fmt.Sprintf("%q (%x)", m.Name, m.ID))
 		}
 		switch {
 		case m.HexID() == strings.TrimLeft(strings.ToLower(word), "0"):
 			return m, nil
 		case word == "" || !m.isNamed(word, loose):
-		case !m.IsGone():
+		case m.isLive():
 			live = append(live, m)
 		case gone.Left != Declared || m.Left == Declared:
 			gone = m

@@ -78,6 +78,7 @@ type Reason string
 const (
 	Claim    Reason = "node-deleted" // it was down, and its Node was deleted; its machine may return
 	Replaced Reason = "replaced"     // another machine has taken its place
+	Lost     Reason = "lost"         // a recovery has left it behind; with an empty disk, its machine may join
 	Declared Reason = "removed"      // a person has removed it
 )
 
@@ -137,6 +138,9 @@ func (m Machine) Is(a Applicant) bool {
 // IsGone reports whether the machine has left for good.
 func (m Machine) IsGone() bool { return m.Left == Replaced || m.Left == Declared }
 
+// isLive reports whether the machine is a member, or has a claim.
+func (m Machine) isLive() bool { return m.Left == "" || m.Left == Claim }
+
 // Claims returns the former members whose machines may return.
 func (r Roster) Claims() (ids []uint64) {
 	for _, m := range r.Machines {
@@ -156,12 +160,17 @@ func (r Roster) Edit(id uint64, edit func(*Machine)) Roster {
 	return r
 }
 
-// Follow returns r with a current record of each member. It forgets those that have left without a reason, as in a recovery.
+// Follow returns r with a current record of each member. Those that have left without a reason are Lost.
 func (r Roster) Follow(members []clusterspec.Member) Roster {
 	if !r.Exists() {
 		return r
 	}
-	r.Machines = slices.DeleteFunc(slices.Clone(r.Machines), func(m Machine) bool { return m.Left == "" && !has(members, m.ID) })
+	r.Machines = slices.Clone(r.Machines)
+	for i, m := range r.Machines {
+		if m.Left == "" && !has(members, m.ID) {
+			r.Machines[i].Left = Lost
+		}
+	}
 	for _, member := range members {
 		if r.Machine(member.ID).ID == 0 {
 			r.Machines = append(r.Machines, Machine{ID: member.ID})
@@ -220,6 +229,7 @@ func (r Roster) MakeWay(id uint64, a Applicant, claim Machine) Roster {
 	case id == claim.ID: // its return was interrupted, and may be again
 		return r.Retire(id, Claim)
 	case m.Is(a), !m.Hardware.IsHardwareOf(m.Hardware): // a pod cannot be recognized anyway
+		r.Machines = slices.DeleteFunc(slices.Clone(r.Machines), func(m Machine) bool { return m.ID == id })
 		return r
 	}
 	return r.Retire(id, Replaced)
@@ -259,7 +269,7 @@ func (r Roster) followSettings(before Roster) Roster {
 
 func (r Roster) highestSetting() (highest int) {
 	for _, m := range r.Machines {
-		if !m.IsGone() {
+		if m.isLive() {
 			highest = max(highest, m.Setting)
 		}
 	}

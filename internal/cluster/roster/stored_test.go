@@ -57,7 +57,10 @@ func TestReleasedLinks(t *testing.T) {
 	for _, m := range r.Machines {
 		got = append(got, fmt.Sprintf("%d %s %s %s %t", m.ID, m.Name, m.Node.Name, m.Left, m.Returned.IsZero()))
 	}
-	want := []string{"1 n1 n0  true", "2 n2 b  false", "3  c node-deleted true", "4 n4 d replaced true", "5 n5 e removed true", "7 n7   true"}
+	want := []string{
+		"1 n1 n0  true", "2 n2 b  false", "3  c node-deleted true", "4 n4 d replaced true", "5 n5 e removed true",
+		"6  f lost true", "7 n7   true",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q", got)
 	}
