@@ -65,12 +65,11 @@ func (c Cluster) returns(m clusterspec.Member) bool {
 	return m.Nonvoter && record.Was != 0 && time.Since(record.Returned) < noteTime
 }
 
-// isReplaced reports whether the claim of a removed member has ended: the cluster is complete without it, or a member has its Node.
-func (c Cluster) isReplaced(former roster.Machine) bool {
-	isSuccessor := func(m clusterspec.Member) bool {
+// hasSuccessor reports whether a member has the Node of a removed one.
+func (c Cluster) hasSuccessor(former roster.Machine) bool {
+	return slices.ContainsFunc(c.Members, func(m clusterspec.Member) bool {
 		return started(m) && strings.EqualFold(cmp.Or(c.Roster.Machine(m.ID).Node.Name, m.Name), former.Node.Name)
-	}
-	return c.isComplete(count(c.Members, func(m clusterspec.Member) bool { return !m.Learner })) || slices.ContainsFunc(c.Members, isSuccessor)
+	})
 }
 
 // Admit decides whether a node may join. If it returns to its place, claim is its record. If it stays out, the error is ErrStaysOut.
@@ -85,7 +84,7 @@ func (c Cluster) Admit(a roster.Applicant) (claim roster.Machine, _ error) {
 	switch {
 	case a.Invited, a.Former == 0 && (m.Left == "" || m.Left == roster.Lost):
 		return claim, nil
-	case m.Left != roster.Claim, c.isReplaced(m), c.isComplete(taken), slices.ContainsFunc(others, hasAddress):
+	case m.Left != roster.Claim, c.hasSuccessor(m), c.isComplete(taken), slices.ContainsFunc(others, hasAddress):
 		return claim, ErrStaysOut.Errorf("%s", Why(m.Left))
 	case !m.Is(a) && !roster.Overlap(m.PeerURLs, a.PeerURLs):
 		return claim, ErrStaysOut.Errorf("its data comes from another machine")

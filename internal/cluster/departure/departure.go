@@ -84,9 +84,10 @@ func (t *Tracker) Step(ctx context.Context, read Read, c Cluster) (o Outcome, er
 		return o, err
 	}
 	members := slices.SortedFunc(maps.Values(t.members), func(a, b member) int { return cmp.Compare(a.ID, b.ID) })
+	staying := count(members, func(m member) bool { return m.votes() && m.deleted == 0 })
 	for _, m := range c.Roster.Machines {
 		switch {
-		case m.Left == roster.Claim && c.isReplaced(m):
+		case m.Left == roster.Claim && (c.isComplete(staying) || c.hasSuccessor(m)):
 			c.Roster = c.Roster.Retire(m.ID, roster.Replaced)
 		case m.Left == "" && t.members[m.ID].votes() && allDeleted(members):
 			c.Roster = c.Roster.Edit(m.ID, func(m *roster.Machine) { m.Node = roster.Node{} })

@@ -105,6 +105,7 @@ func TestDepartures(t *testing.T) {
 		"a retired machine still runs": {"size:3 join:1234 node:1234 delete:2 pause off:3 delete:3 pause boot:3", "v2 -3 s3 ^3"},
 		"it has once returned itself": {"size:3 join:123 node:123 off:2 delete:2 pause boot:2 kubelet:2 pause join:4 node:4 delete:2 pause " +
 			"off:3 delete:3 pause boot:3", "-2 s2 ^2 v2 -3 s3 ^3"},
+		"a retired machine still votes": {"size:4 join:12345 node:12345 delete:2 pause off:3 delete:3 pause boot:3 kubelet:3", "-3 v2 s3 ^3"},
 		"two claims to one place":       {"size:5 join:12345 node:12345 off:45 delete:45 pause join:6 node:6 boot:45", "-4 -5 s4 x5 ^4"},
 		"a surplus nonvoter's Node":     {"size:3 join:1234 node:1234 delete:3 pause node:3", "v3"},
 		"a learner has the nonvoter's":  {"size:2 join:12 node:12 delete:2 pause learner:3 node:2", "v2"},
