@@ -106,8 +106,8 @@ func (f formation) join(members []profile) (plan, error) {
 		}
 	}
 	if f.restores && f.size > 0 && len(running) >= f.size && !slices.ContainsFunc(members[0].Members, f.isSelf) {
-		return plan{}, fmt.Errorf("the cluster of %s already has %d running nodes: to add this one, run keelson join, or raise its --cluster-size. "+
-			"To rehearse a restore, use keelson restore --to", members[0], len(running))
+		return plan{}, fmt.Errorf("the cluster of %s already has %d running nodes: to add this one, run keelson join, "+
+			"or raise its --cluster-size. To rehearse a restore, use keelson restore --to", members[0], len(running))
 	}
 	if leader.ID != 0 {
 		return plan{step: stepAskLeader, leader: leader}, nil

@@ -98,8 +98,8 @@ func (c *Config) clusterFlags(f *pflag.FlagSet) {
 	s := &c.Server.Cluster
 	f.StringVar(&s.TokenFile, "token-file", "", "`file` with the shared secret that nodes use instead of peer certificates; to create a secret, run 'keelson token'; the file is reloaded when it changes")
 	listVar(f, &s.Join, "join", "peer `URLs` of the cluster to join; keep this flag set, so that the node can rejoin if it loses its data")
-	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster, which forms once all --join nodes respond and none has a cluster; "+
-		"later, the cluster's size follows a change of the highest value among its members")
+	f.IntVar(&s.ClusterSize, "cluster-size", 0, "`number` of nodes in a new cluster, which forms once all --join nodes respond "+
+		"and none has a cluster; later, the cluster's size follows a change of the highest value among its members")
 	f.StringVar(&s.Witness, "witness", "", "`location` of the witness, which lets a two-node cluster survive the loss of either node; give both nodes the same s3://bucket/prefix or shared directory; to remove the witness, set this flag to 'none'")
 	f.StringVar(&s.InitialCluster, "initial-cluster", "", "all `nodes` of the cluster, including this node, as comma-separated name=peer-URL pairs; setting this flag makes the server a cluster node (default: only this node, if peer URLs are set)")
 	f.StringVar(&s.DiscoverySRV, "discovery-srv", "", "DNS `domain` whose SRV records list all nodes, as an alternative to --initial-cluster; the records are _etcd-server-ssl._tcp for https and _etcd-server._tcp for http")

@@ -26,7 +26,8 @@ type resizeReport struct {
 }
 
 func newResize(environ []string) *cobra.Command {
-	cmd := &cobra.Command{Use: "resize NUMBER", Short: "Set the size of a cluster", Long: resizeHelp, ValidArgsFunction: cobra.NoFileCompletions}
+	cmd := &cobra.Command{Use: "resize NUMBER", Short: "Set the size of a cluster", Long: resizeHelp}
+	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	f := addFlags(cmd, removalTimeout)
 	cli.AddOutput(cmd, &f.output)
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the present size, but change nothing")
@@ -86,7 +87,8 @@ func resize(ctx context.Context, c remote.Config, to roster.Resize) (before rost
 		}
 	}
 	if !before.Exists() {
-		return before, errors.New("only a cluster has a size, and records it once all its members answer and run this release; nothing was changed")
+		return before, errors.New("nothing was changed: only a cluster has a size, " +
+			"and records it once all its members answer and run this release")
 	}
 	return before, nil
 }

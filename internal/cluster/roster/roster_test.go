@@ -228,7 +228,8 @@ func TestCompare(t *testing.T) {
 			urls = append(urls, m.PeerURLs...)
 		}
 		l := r.Compare(members(tt.present...), urls, len(urls))
-		got := fmt.Sprintf("size %d, changes %t, complete %t, surplus %v, unknown %v", l.Size, l.Changes, l.Complete, idsOf(l.Surplus), idsOf(l.Unknown))
+		got := fmt.Sprintf("size %d, changes %t, complete %t, surplus %v, unknown %v",
+			l.Size, l.Changes, l.Complete, idsOf(l.Surplus), idsOf(l.Unknown))
 		if got != tt.want {
 			t.Errorf("%v in %v: %s", tt.list, tt.present, got)
 		}
