@@ -144,7 +144,9 @@ func (n *Node) judge(ctx context.Context, r roster.Roster, p profile) (claim ros
 		return claim, refusal, nil
 	}
 	m := r.Recognize(p.applicant())
-	return claim, profile{ID: m.ID, Refusal: why.Error(), ForGood: m.IsGone()}, n.newest().SetRoster(ctx, r.Refuse(m.ID))
+	hasOwnWrites := m.Diverged && p.Former != 0 // the operator may still undo the recovery there
+	refusal = profile{ID: m.ID, Refusal: why.Error(), ForGood: m.IsGone() && !hasOwnWrites}
+	return claim, refusal, n.newest().SetRoster(ctx, r.Refuse(m.ID))
 }
 
 // addLearner adds a node with a claim as a nonvoter: a retired machine that is switched on by accident must not become

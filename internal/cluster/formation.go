@@ -231,7 +231,8 @@ func (s *survey) founder() error {
 
 // allRefuse reports whether the TLS handshake has failed with each of targets.
 func (s *survey) allRefuse(targets []string) bool {
-	return !slices.ContainsFunc(targets, func(target string) bool { return !errors.Is(s.failures[target], listen.ErrHandshake) })
+	accepts := func(target string) bool { return !errors.Is(s.failures[target], listen.ErrHandshake) }
+	return len(targets) > 0 && !slices.ContainsFunc(targets, accepts)
 }
 
 // pauseForCall is how long an empty first node with these peer URLs listens before it founds a cluster.

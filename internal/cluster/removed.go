@@ -176,7 +176,13 @@ func (r rejoiner) join(ctx context.Context) error {
 	defer r.serveNewcomer(c)()
 	f := formation{self: c.self, dir: r.dir, targets: addresses(slices.Concat(r.set.Join, stored.PeerURLs))}
 	began := time.Now()
-	return r.retry(ctx, func() error { return r.form(ctx, c, &f, began) })
+	return r.retry(ctx, func() error {
+		err := r.form(ctx, c, &f, began)
+		if err != nil && stored.Retired != "" && !r.invitation.Exists { // it has asked only so that the status names it
+			return advice.Tag(errStaysOut(stored.Retired), errFinal)
+		}
+		return err
+	})
 }
 
 // finish deletes the old database of a node that has caught up. A purge would not reach it.

@@ -4,11 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/advice"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/storage/driver"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
+	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
 )
 
 // backupMemory is how long a waiting node trusts what it has read in its backup location.
@@ -61,9 +67,31 @@ func (n *Node) found(ctx context.Context) error {
 		if err != nil {
 			return unlessUnreachable(err)
 		}
+		if restored && n.set.automatic && !n.invitation.Exists {
+			if err := n.checkNotGone(ctx); err != nil {
+				return advice.Tag(err, errFinal)
+			}
+		}
 	}
 	n.deriveIDs()
 	return nil
+}
+
+// checkNotGone deletes the data that this node has just restored, if that says that its machine has left for good.
+func (n *Node) checkNotGone(ctx context.Context) error {
+	log, err := sqlite.Open(ctx, sqlite.Options{Dir: n.dir, Space: n.space, Logger: n.log})
+	if err != nil {
+		return err
+	}
+	m, err := roster.InLog(ctx, log, n.application(0).applicant())
+	if err = errors.Join(err, log.Close()); err != nil || !m.IsGone() {
+		return err
+	}
+	refusal := rejoiner{n}.stayOut(profile{ID: m.ID, Refusal: departure.Why(m.Left), ForGood: true})
+	for _, name := range layout.RemovedByRejoin() {
+		refusal = errors.Join(refusal, os.RemoveAll(filepath.Join(n.dir, name)))
+	}
+	return refusal
 }
 
 // lostData reports whether the node is empty although it has a backup to restore.

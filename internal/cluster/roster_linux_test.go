@@ -180,13 +180,7 @@ func TestRosterOutlastsRestore(t *testing.T) {
 			a, b, c := all[0], all[1], all[2]
 			a.remove(c)
 			a.resize(2)
-			a.do("the data has the roster", func(ctx context.Context, client *clientv3.Client) error {
-				got, err := client.Get(ctx, ".keelson/roster")
-				if err == nil && (got.Count == 0 || !strings.Contains(string(got.Kvs[0].Value), `"size":2`)) {
-					return errors.New("not yet")
-				}
-				return err
-			})
+			a.awaitLegacy(`"size":2`)
 			b.wipe()
 			a.halt()
 			dir := a.cfg.DataDir
@@ -204,4 +198,39 @@ func TestRosterOutlastsRestore(t *testing.T) {
 			c.wipe().staysOut()
 		})
 	}
+}
+
+// TestRetiredMachineRestoresNothing: it boots wiped while its cluster is off, and has the settings with which it once founded that.
+func TestRetiredMachineRestoresNothing(t *testing.T) {
+	tier.Gate(t)
+	t.Parallel()
+	backups, all := t.TempDir(), newMachines(t, 2)
+	a, b := all[0].install(), all[1].install()
+	for _, m := range all {
+		m.cfg.Backup.Continuous, m.cfg.Backup.RestoreIfEmpty, m.cfg.Backup.RestoreOrigin = backups, true, "any"
+	}
+	a.start().serves().put("k")
+	oneCluster("k", a, b.join(a).start())
+	b.remove(a)
+	b.awaitLegacy("removed")
+	b.put("later")
+	b.shows(`Continuous backup: +0 s behind`, `Restore: +to any moment`)
+	b.halt()
+	a.endsAsRemoved().wipe().staysOut()
+	a.staysOut()
+
+	testaid.Must(t, memberfile.Invite(a.wipe().cfg.DataDir, 0))
+	oneCluster("later", a.start())
+}
+
+// awaitLegacy waits until the copy of the roster in the data has a text.
+func (m *machine) awaitLegacy(text string) {
+	m.t.Helper()
+	m.do("the data has the roster", func(ctx context.Context, client *clientv3.Client) error {
+		got, err := client.Get(ctx, ".keelson/roster")
+		if err == nil && (got.Count == 0 || !strings.Contains(string(got.Kvs[0].Value), text)) {
+			return errors.New("not yet")
+		}
+		return err
+	})
 }

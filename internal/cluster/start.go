@@ -11,7 +11,6 @@ import (
 
 	"github.com/sirupsen/logrus"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/base/startup"
@@ -68,7 +67,8 @@ func Open(ctx context.Context, dir string, cfg *driver.Config, owner driver.Serv
 	n := &Node{
 		set: set, host: cfg.Host, dir: dir, cfg: cfg, log: cfg.Logger, server: owner, space: space.NewOfNode(dir, cfg.Logger),
 		self: set.self, led: driver.NewHealth(), trips: newRoundTrips(), diskTimes: newDiskTimes(), relay: relay.NewSwitch(),
-		process: rand.Text(), facts: roster.Facts{Hardware: lineage.Hardware(cfg.Host, dir)}, invitation: memberfile.LoadInvitation(dir),
+		process: rand.Text(), facts: roster.Facts{Hardware: memberfile.Hardware(cfg.Host, dir)},
+		invitation: memberfile.LoadInvitation(dir),
 	}
 	if !set.SizeGenerated {
 		n.facts.Setting = set.ClusterSize

@@ -78,8 +78,11 @@ func (n *Node) CheckRecoveries(ctx context.Context, data *store.Store, find Find
 // watchRecoveries repeats the check for a bucket that is away, and for a recovered cluster that has yet to call.
 func (r *rivals) watchRecoveries(ctx context.Context) error {
 	for time.Since(r.started) < wakingTime {
-		if err := r.checkRecoveries(ctx); err != nil || !jobs.Sleep(ctx, time.Second) {
+		if err := r.checkRecoveries(ctx); err != nil && ctx.Err() == nil {
 			return err
+		}
+		if !jobs.Sleep(ctx, time.Second) {
+			break
 		}
 	}
 	return nil
@@ -119,8 +122,11 @@ func (r *rivals) yield(ctx context.Context, to clusterspec.Side) error {
 	wasAwake := func(p profile) bool {
 		return p.serves() && hasMember(p.Members, own.ID) && !p.Outage.covers(to.Recovery)
 	}
-	if slices.ContainsFunc(sight(ctx, n, addresses(seat.PeerURLs), profile{}).of(own).nodes(), wasAwake) || ctx.Err() != nil {
+	if slices.ContainsFunc(sight(ctx, n, addresses(seat.PeerURLs), profile{}).of(own).nodes(), wasAwake) {
 		return nil
+	}
+	if ctx.Err() != nil { // a member may not have been asked
+		return ctx.Err()
 	}
 	what := fmt.Sprintf(superseded+": %s did so at %s, from revision %d",
 		printable.Line(to.Name), at.UTC().Format(time.RFC3339), to.Recovery.From)

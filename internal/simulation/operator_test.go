@@ -120,6 +120,8 @@ func (m *machine) join() bool {
 	case strings.Contains(out, "or omit the flag") && len(m.replaces) > 0: // a restore has forgotten the member
 		m.replaces, m.joinArgs = nil, slices.DeleteFunc(m.joinArgs, func(arg string) bool { return strings.HasPrefix(arg, "--replace") })
 		return m.join()
+	case strings.Contains(out, "counts as out of date"): // the operator then adds the node by hand
+		m.joinArgs = []string{}
 	case strings.Contains(out, "add --moved"):
 		flag = "--moved"
 	case strings.Contains(out, "add --rejoin") && m.w.serving() != nil:

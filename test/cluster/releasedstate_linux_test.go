@@ -12,7 +12,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -36,9 +35,11 @@ func (c *cluster) registerNodes() {
 	}
 	harness.Eventually(c.t, "each member has a record", func() bool {
 		got, err := faults.Get(c.t, c.nodes[0].client, ".keelson/nodes/", clientv3.WithPrefix())
-		known, _ := roster.Ask(c.t.Context(), c.nodes[0].client.ActiveConnection(), roster.Resize{}) // the previous release has none
-		linked := slices.DeleteFunc(known.Machines, func(m roster.Machine) bool { return m.Node.Name == "" })
-		return err == nil && got.Count == int64(len(c.nodes)) || len(linked) == len(c.nodes)
+		if err == nil && got.Count == int64(len(c.nodes)) { // of the previous release
+			return true
+		}
+		out, _ := exec.Command(harness.KeelsonBinary(c.t), "member", "list", "-o=json", "--endpoints="+c.nodes[0].Endpoint).Output()
+		return strings.Count(string(out), `"kubernetes_node"`) == len(c.nodes)
 	})
 }
 

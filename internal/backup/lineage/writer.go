@@ -111,20 +111,13 @@ func (w Writer) sameHardware(o Writer) bool {
 	return w.SameMachine(o)
 }
 
-// Hardware returns the writer for the directory dir, for IsHardwareOf. Its machine ID counts even on an overlay.
-func Hardware(h system.Host, dir string) Writer {
+// Hardware returns the facts about the machine h. Its machine ID counts even on an overlay.
+func Hardware(h system.Host) Writer {
 	m := readMachine(h.Name(), h.Files())
 	if m.FileSystem == "overlay" {
 		m.FileSystem = ""
 	}
-	w := m.writer()
-	w.Place = dir
-	return w
-}
-
-// IsHardwareOf reports whether both are known to be one machine and directory. Nothing tells a pod from the next one with its name.
-func (w Writer) IsHardwareOf(o Writer) bool {
-	return !w.IsPod() && w.Namespace == "" && w.Place == o.Place && w.sameHardware(o)
+	return m.writer()
 }
 
 // IsAnonymous reports whether another site's container with default settings would be the same writer.

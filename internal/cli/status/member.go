@@ -141,7 +141,8 @@ func newRemoval(environ []string, cmd *cobra.Command) *cobra.Command {
 		if leave && len(args) == 0 && isShared(ctx, net.DefaultResolver.LookupNetIP, f.Endpoints[0]) {
 			return config.Usagef("the host in --endpoints has several addresses, so any node may answer: use the address of the node that is to leave, or keelson member remove")
 		}
-		m := removal{cmd: cmd, flags: f, prober: p, name: strings.Join(args, ""), leave: leave, dryRun: *dryRun}
+		m := removal{cmd: cmd, prober: p, name: strings.Join(args, ""), leave: leave, dryRun: *dryRun}
+		m.report = func(value any, text string) error { return f.print(cmd, value, text) }
 		m.defaulted = !cmd.Flags().Changed("endpoints")
 		return m.run(ctx)
 	}
@@ -184,7 +185,7 @@ func isShared(ctx context.Context, lookup func(ctx context.Context, network, hos
 // removal is one run of remove or leave.
 type removal struct {
 	cmd    *cobra.Command
-	flags  *flags
+	report func(value any, text string) error
 	prober *probe.Prober
 	name   string // as typed; empty for the node at the endpoint
 	leave  bool
@@ -291,7 +292,7 @@ func (m *removal) try(ctx context.Context) error {
 	defer func() { _ = client.Close() }() // the outcome is known by then
 	conn := client.ActiveConnection()
 	if m.target.ID == 0 {
-		known, err := roster.Ask(ctx, conn, roster.Resize{})
+		known, err := askRoster(ctx, conn, roster.Resize{})
 		if err != nil {
 			return explainRefusal(err)
 		}
@@ -328,7 +329,7 @@ func (m *removal) remove(ctx context.Context, r *health.Report, conn *grpc.Clien
 			return err
 		}
 	}
-	return m.flags.print(m.cmd, removalReport{ID: id, Name: m.target.Name, Changed: changes}, text+"\n")
+	return m.report(removalReport{ID: id, Name: m.target.Name, Changed: changes}, text+"\n")
 }
 
 // find returns the present or former member that was named.

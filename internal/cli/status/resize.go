@@ -7,6 +7,9 @@ import (
 	"strconv"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cli"
@@ -37,7 +40,7 @@ func newResize(environ []string) *cobra.Command {
 			size, _ = strconv.Atoi(args[0]) // 0 is refused
 		}
 		if size < 1 || size > roster.MaxSize {
-			return config.Usagef("give the number of nodes, such as: keelson member resize 3")
+			return config.Usagef("give the number of nodes, from 1 to %d, such as: keelson member resize 3", roster.MaxSize)
 		}
 		ctx, cancel := cli.Interruptible(cmd)
 		defer cancel()
@@ -75,7 +78,7 @@ func resize(ctx context.Context, c remote.Config, to roster.Resize) (before rost
 	}
 	defer func() { _ = client.Close() }() // the outcome is known by then
 	for {
-		if before, err = roster.Ask(ctx, client.ActiveConnection(), to); err == nil {
+		if before, err = askRoster(ctx, client.ActiveConnection(), to); err == nil {
 			break
 		}
 		refusal := explainRefusal(err)
@@ -91,4 +94,13 @@ func resize(ctx context.Context, c remote.Config, to roster.Resize) (before rost
 			"and records it once all its members answer and run this release")
 	}
 	return before, nil
+}
+
+// askRoster is roster.Ask for any server. An older release has no roster, and neither has a server without peers.
+func askRoster(ctx context.Context, conn *grpc.ClientConn, to roster.Resize) (roster.Roster, error) {
+	before, err := roster.Ask(ctx, conn, to)
+	if grpcstatus.Code(err) == codes.Unimplemented {
+		return roster.Roster{}, nil
+	}
+	return before, err
 }

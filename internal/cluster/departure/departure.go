@@ -87,7 +87,7 @@ func (t *Tracker) Step(ctx context.Context, read Read, c Cluster) (o Outcome, er
 	staying := count(members, func(m member) bool { return m.votes() && m.deleted == 0 })
 	for _, m := range c.Roster.Machines {
 		switch {
-		case m.Left == roster.Claim && (c.isComplete(staying) || c.hasSuccessor(m)):
+		case m.Left == roster.Claim && c.hasSuccessor(m), m.IsAbsent() && c.isComplete(staying):
 			c.Roster = c.Roster.Retire(m.ID, roster.Replaced)
 		case m.Left == "" && t.members[m.ID].votes() && allDeleted(members):
 			c.Roster = c.Roster.Edit(m.ID, func(m *roster.Machine) { m.Node = roster.Node{} })
@@ -193,7 +193,7 @@ func (t *Tracker) notes(c Cluster) (notes []string) {
 			word := c.Roster.Word(c.Members, clusterspec.Member{ID: m.ID, Name: m.Name})
 			note = fmt.Sprintf("%s was removed, because its Node %s was deleted. It rejoins if it starts while its place is free, "+
 				"unless you run: keelson member remove %s", m.Label(), m.Node.Name, shellquote.Word(word))
-		case m.Left == roster.Replaced && time.Since(m.Since) < noteTime && !slices.ContainsFunc(c.Members, hasName):
+		case m.Left == roster.Replaced && time.Since(m.Since) < noteTime && !m.Diverged && !slices.ContainsFunc(c.Members, hasName):
 			note = fmt.Sprintf("The former member %s is out for good, because %s.", m.Label(), Why(m.Left))
 		case v.deleted > 0 && v.Nonvoter:
 			note += fmt.Sprintf("The Node %s was deleted, so its member serves without a vote, and is removed when it stops.", m.Node.Name)

@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -94,6 +93,8 @@ func TestDepartures(t *testing.T) {
 		"replaced, and grown":        {"size:3 join:1234 node:1234 off:3 delete:3 pause size:5 boot:3", "v3 -3 x3"},
 		"shrunk meanwhile":           {"size:3 join:123 node:123 off:3 delete:3 pause size:2 boot:3", "-3 x3"},
 		"left by a recovery":         {"size:3 join:123 node:123 force:3 boot:3 wiped:3", "x3 +3"},
+		"recovered, and complete":    {"size:3 join:123 node:123 force:3 join:4 boot:3 wiped:3", "x3 x3"},
+		"recovered, and removed":     {"size:3 join:123 node:123 force:3 declare:3 wiped:3", "x3"},
 		"an old copy after a return": {"size:4 join:123 node:123 off:3 delete:3 pause boot:3 boot:3", "-3 s3 ^3 x3"},
 
 		"replaced":                   {"size:3 join:1234 node:1234 delete:3 pause off:3 pause kubelet:3 boot:3", "v3 -3 x3"},
@@ -163,7 +164,7 @@ func newWorld(t *testing.T) *world {
 
 func applicant(number uint64) roster.Applicant {
 	m := machine(number)
-	hardware := lineage.Writer{Host: m.Name, Machine: fmt.Sprint("id", number), Place: "/data"}
+	hardware := roster.Hardware{Host: m.Name, ID: fmt.Sprint("id", number), Dir: "/data"}
 	return roster.Applicant{Name: m.Name, PeerURLs: m.PeerURLs, Facts: roster.Facts{Hardware: hardware}}
 }
 
@@ -265,7 +266,7 @@ func (w *world) boot(how string, number uint64) {
 	case "wipedAway":
 		a.PeerURLs = machine(9).PeerURLs
 	case "twin":
-		a.Hardware.Machine = "another"
+		a.Hardware.ID = "another"
 	case "invited":
 		a.Invited = true
 	default:

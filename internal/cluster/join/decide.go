@@ -29,6 +29,7 @@ const (
 	ErrMemberUp    advice.Code = "member-up"
 	ErrAlive       advice.Code = "cluster-alive"
 	ErrSurvivor    advice.Code = "other-survivor"
+	ErrOldList     advice.Code = "outdated-list"
 	ErrRetired     advice.Code = "retired"
 )
 
@@ -87,7 +88,8 @@ func (s situation) hasMoved() bool { return len(s.Own.PeerURLs) > 0 && !s.isHere
 
 // hasLeft reports whether the cluster has removed this machine's member, and so has all its writes. A recovery proves no such thing.
 func (s situation) hasLeft() bool {
-	return !s.Foreign && !slices.Contains([]roster.Reason{"", roster.Lost}, s.roster.Machine(s.Own.ID).Left)
+	m := s.roster.Machine(s.Own.ID)
+	return m.Left != "" && !m.Diverged && !s.Foreign
 }
 
 // listed returns the best list of the members.
@@ -307,6 +309,9 @@ func (s situation) checkRemovals(job Job, gone []clusterspec.Member) error {
 	}
 	if job != JobAdd {
 		return nil
+	}
+	if unknown := slices.DeleteFunc(slices.Clone(s.list.Unknown), isGone); len(unknown) > 0 {
+		return ErrOldList.Errorf("%s", outdated(unknown))
 	}
 	blocking := s.members(func(m clusterspec.Member) bool { return !isGone(m) && !s.isHere(m) && !s.isUp(m) })
 	voters := s.members(func(m clusterspec.Member) bool { return isVoter(m) && !isGone(m) })

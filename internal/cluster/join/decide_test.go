@@ -65,6 +65,10 @@ func situationOf(words string) (s situation) {
 			s.Up = []uint64{1, 3}
 		case "retired":
 			s.retired = "a person has removed it"
+		case "outdated":
+			s.New, s.list.Unknown = true, all[1:2]
+		case "diverged":
+			s.roster = s.roster.Edit(3, func(m *roster.Machine) { m.Diverged = true })
 		case "unlisted":
 			s.New, s.list.Surplus = true, all[1:2]
 		case "--replace":
@@ -105,6 +109,10 @@ func TestJobs(t *testing.T) {
 		{words: "led member serving unlisted down", job: JobKeep},
 		{words: "led member departed=removed retired", job: JobAdd},
 		{words: "led member departed=removed foreign", refusal: ErrOwnData},
+		{words: "led member departed=replaced diverged", refusal: ErrOwnData},
+		{words: "led member departed=removed outdated", refusal: ErrOldList},
+		{words: "led member serving outdated", job: JobKeep},
+		{words: "led elsewhere outdated down --replace=cp2", job: JobAdd, gone: "cp2"},
 		{words: "member retired --recover", refusal: ErrRetired},
 		{words: "retired --recover", refusal: ErrRetired},
 		{words: "led elsewhere --replace=CP3", job: JobAdd, gone: "cp3"},

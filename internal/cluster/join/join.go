@@ -151,12 +151,12 @@ func (p *Plan) observe(ctx context.Context) (err error) {
 	if slices.ContainsFunc(listed.PeerURLs, func(url string) bool { return p.network.local(ctx, url) == p.OwnURL }) {
 		p.Own.PeerURLs = []string{p.OwnURL} // the list may have a name for it
 	}
-	p.list = p.readList(ctx, nil) // only a leader's members are certain
+	p.list = p.readList(ctx, clusterspec.View{}) // only a leader's members are certain
 	if p.isLed() {
 		if p.roster, err = p.peers.Resize(ctx, p.Leader, roster.Resize{}); err != nil {
 			return err
 		}
-		p.list = p.readList(ctx, p.Members)
+		p.list = p.readList(ctx, p.View)
 	}
 	p.retired = memberfile.Load(p.DataDir).Retired
 	p.seated = memberfile.IsHere(p.Host, p.DataDir)

@@ -11,8 +11,8 @@ import (
 	"github.com/keelson-io/keelson/internal/cluster/roster"
 )
 
-// readList compares the addresses of --new with the members. Without that flag, they say nothing about the cluster.
-func (p *Plan) readList(ctx context.Context, members []clusterspec.Member) roster.Listing {
+// readList compares the addresses of --new with the members in view. Without that flag, they say nothing about the cluster.
+func (p *Plan) readList(ctx context.Context, view clusterspec.View) roster.Listing {
 	if !p.New {
 		return roster.Listing{}
 	}
@@ -23,14 +23,19 @@ func (p *Plan) readList(ctx context.Context, members []clusterspec.Member) roste
 			urls = append(urls, withHost(url, ip))
 		}
 	}
-	return p.roster.Compare(members, slices.Concat(urls, p.Own.PeerURLs), len(p.PeerURLs))
+	up := append(slices.Clip(view.Up), view.Own.ID) // this node serves by the time that it matters
+	return p.roster.Compare(view.Members, up, slices.Concat(urls, p.Own.PeerURLs), len(p.PeerURLs))
+}
+
+func outdated(unknown []clusterspec.Member) string {
+	return "the list lacks " + labels(unknown) + ", which no earlier list has named, so it counts as out of date, " +
+		"and changes neither the size nor the members. Add each to the list, or remove it with keelson member remove"
 }
 
 // planList records the list's size, and its members.
 func (p *Plan) planList() {
-	if unknown := p.list.Unknown; len(unknown) > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("WARNING: the list lacks %s, which no earlier list has named, so it changes neither the size "+
-			"nor the members. Add each to the list, or remove it with keelson member remove.", labels(unknown)))
+	if len(p.list.Unknown) > 0 {
+		p.Notes = append(p.Notes, "WARNING: "+outdated(p.list.Unknown)+".")
 	}
 	if p.list.Changes {
 		p.add(fmt.Sprintf("record that the cluster consists of these %d nodes", p.list.Size), func(ctx context.Context) error {
@@ -43,12 +48,16 @@ func (p *Plan) planList() {
 // planSurplus removes the members that the list leaves out, once all that it names vote. The last node to join finds that.
 func (p *Plan) planSurplus(removed []clusterspec.Member) {
 	surplus := slices.DeleteFunc(slices.Clone(p.list.Surplus), func(m clusterspec.Member) bool { return hasID(removed, m.ID) })
-	if len(surplus) == 0 || p.Job != JobAdd && !p.list.Complete {
+	if len(surplus) == 0 {
+		return
+	}
+	if p.Job != JobAdd && !p.list.Complete {
+		p.Notes = append(p.Notes, "The cluster keeps "+labels(surplus)+" until this command finds all listed nodes up and voting.")
 		return
 	}
 	p.add("once all listed nodes vote, remove "+labels(surplus), func(ctx context.Context) error {
 		view, err := p.look(ctx)
-		if err != nil || !p.readList(ctx, view.Members).Complete {
+		if err != nil || !p.readList(ctx, view).Complete {
 			return err
 		}
 		for _, m := range slices.Concat(slices.DeleteFunc(slices.Clone(surplus), p.isUp), surplus) { // first those that are down

@@ -46,6 +46,15 @@ func holder(h system.Host, dir string) lineage.Writer {
 	return w
 }
 
+// Hardware returns what a cluster records to recognize the node in dir, even if that has lost all its files.
+func Hardware(h system.Host, dir string) roster.Hardware {
+	w := lineage.Hardware(h)
+	if w.IsPod() || w.Namespace != "" {
+		return roster.Hardware{Dir: dir}
+	}
+	return roster.Hardware{Dir: dir, Host: w.Host, ID: w.Machine, Adapters: w.Adapters}
+}
+
 // IsHere reports whether dir is known to be where its member has last run.
 func IsHere(h system.Host, dir string) bool { return Load(dir).Holder.Is(holder(h, dir)) }
 

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
@@ -17,14 +15,11 @@ const (
 	Method  = "/" + Service + "/Resize"
 )
 
-// Ask sends a request to any member, and returns the roster as it was before. An older release has none.
+// Ask sends a request to any member, and returns the roster as it was before.
 func Ask(ctx context.Context, conn grpc.ClientConnInterface, to Resize) (before Roster, _ error) {
 	request, _ := json.Marshal(to) // it has only plain values
 	answer := new(wrapperspb.BytesValue)
-	switch err := conn.Invoke(ctx, Method, wrapperspb.Bytes(request), answer); {
-	case status.Code(err) == codes.Unimplemented:
-		return before, nil
-	case err != nil:
+	if err := conn.Invoke(ctx, Method, wrapperspb.Bytes(request), answer); err != nil {
 		return before, err
 	}
 	err := json.Unmarshal(answer.Value, &before)

@@ -3,6 +3,7 @@ package roster
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
@@ -10,16 +11,23 @@ import (
 // Legacy is the part of a roster that outlasts a restore, which begins a new Raft log. Each node keeps it in its seat,
 // and the leader stores it in the data, from where it reaches the backups.
 type Legacy struct {
-	Format  int       `json:"format"`
-	Size    int       `json:"size,omitempty"`
-	Setting int       `json:"setting,omitempty"` // the highest among the members
-	Gone    []Machine `json:"gone,omitempty"`
+	Format   int       `json:"format"`
+	Size     int       `json:"size,omitempty"`
+	Setting  int       `json:"setting,omitempty"` // the highest among the members
+	Machines []Machine `json:"machines,omitempty"`
 }
 
 // Legacy returns what a restored cluster needs of r.
 func (r Roster) Legacy() Legacy {
-	gone := slices.DeleteFunc(slices.Clone(r.Machines), func(m Machine) bool { return !m.IsGone() })
-	return Legacy{Format: r.Format, Size: r.Size, Setting: r.highestSetting(), Gone: gone}
+	l := Legacy{Format: r.Format, Size: r.Size, Setting: r.highestSetting()}
+	for _, m := range r.Machines {
+		if m.isLive() {
+			m.Left, m.Diverged = Lost, true
+		}
+		m.Was, m.Returned, m.Refused = 0, time.Time{}, time.Time{}
+		l.Machines = append(l.Machines, m)
+	}
+	return l
 }
 
 // Beginning is all that decides a cluster's first roster.
@@ -34,9 +42,11 @@ type Beginning struct {
 
 // First returns the first roster.
 func (b Beginning) First() Roster {
-	r := Roster{Format: Format, Machines: slices.Concat(b.Legacy.Gone, b.Links)}.Follow(b.Members)
+	r := Roster{Format: Format, Machines: slices.Concat(b.Legacy.Machines, b.Links)}.Follow(b.Members)
 	for _, member := range b.Members {
-		r = r.Edit(member.ID, func(m *Machine) { m.Facts, m.Listed = b.Facts[member.ID], b.List > 0 })
+		self := Applicant{Facts: b.Facts[member.ID], Name: member.Name, PeerURLs: member.PeerURLs}
+		wasListed := slices.ContainsFunc(r.Machines, func(m Machine) bool { return m.Listed && !m.IsGone() && m.Is(self) })
+		r = r.welcome(self, 0).Edit(member.ID, func(m *Machine) { m.Facts, m.Listed = self.Facts, b.List > 0 || wasListed })
 	}
 	if highest := r.highestSetting(); highest != 0 && highest != b.Legacy.Setting { // a person has changed it since
 		b.Legacy.Size = 0

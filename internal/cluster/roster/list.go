@@ -1,12 +1,16 @@
 package roster
 
-import "github.com/keelson-io/keelson/internal/cluster/clusterspec"
+import (
+	"slices"
+
+	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+)
 
 // Listing is what a list of all nodes means for a cluster. The zero value means nothing.
 type Listing struct {
 	Resize
 	Changes  bool                 // the roster lacks a part of Resize
-	Complete bool                 // each node of the list votes
+	Complete bool                 // each node of the list is up, and votes
 	Surplus  []clusterspec.Member // those that it leaves out
 
 	// Unknown are left out, but no earlier list has named them. The list is then out of date, and the other fields are zero.
@@ -14,13 +18,13 @@ type Listing struct {
 }
 
 // Compare takes a list of so many nodes, which are at these peer URLs.
-func (r Roster) Compare(members []clusterspec.Member, urls []string, nodes int) Listing {
+func (r Roster) Compare(members []clusterspec.Member, up []uint64, urls []string, nodes int) Listing {
 	l, voters := Listing{Resize: Resize{Size: nodes}}, 0
 	for _, m := range members {
 		switch {
 		case Overlap(m.PeerURLs, urls):
 			l.Listed = append(l.Listed, m.ID)
-			if !m.Learner {
+			if !m.Learner && slices.Contains(up, m.ID) {
 				voters++
 			}
 		case r.Machine(m.ID).Listed:

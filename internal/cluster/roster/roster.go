@@ -15,7 +15,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 )
 
@@ -50,19 +49,39 @@ type Machine struct {
 	Was      uint64    `json:"was,omitempty"`     // the member whose claim it uses, until its return is finished
 	Returned time.Time `json:"returned,omitzero"` // when it has last returned
 
-	Left    Reason    `json:"left,omitempty"`   // empty for a member
-	Since   time.Time `json:"since,omitzero"`   // when it got that reason
-	Refused time.Time `json:"refused,omitzero"` // when it last asked to join, and was kept out
+	Left     Reason    `json:"left,omitempty"`     // empty for a member
+	Diverged bool      `json:"diverged,omitempty"` // a recovery has left it behind, so it may have writes that the cluster lacks
+	Since    time.Time `json:"since,omitzero"`     // when it got that reason
+	Refused  time.Time `json:"refused,omitzero"`   // when it last asked to join, and was kept out
 }
 
 // Facts are what a node says about itself.
 type Facts struct {
-	Hardware lineage.Writer `json:"hardware,omitzero"` // zero if it has left before it could tell
-	Setting  int            `json:"setting,omitempty"` // its --cluster-size, unless keelson has generated that
+	Hardware Hardware `json:"hardware,omitzero"` // zero if it has left before it could tell
+	Setting  int      `json:"setting,omitempty"` // its --cluster-size, unless keelson has generated that
+}
+
+// Hardware identifies a machine and a data directory on it. A pod has only Dir: nothing tells it from the next one with its name.
+type Hardware struct {
+	Dir      string   `json:"dir"`
+	Host     string   `json:"host,omitempty"`
+	ID       string   `json:"id,omitempty"`       // a hash of the machine ID
+	Adapters []string `json:"adapters,omitempty"` // hashes of the permanent MAC addresses
 }
 
 // noHardware matches no machine.
-var noHardware = lineage.Writer{Place: "none"}
+var noHardware = Hardware{Dir: "none"}
+
+// is reports whether both are known to be the same. Clones can share the ID, and only their adapters or names tell them apart.
+func (h Hardware) is(o Hardware) bool {
+	switch {
+	case h.Dir != o.Dir || h.ID != o.ID:
+		return false
+	case len(h.Adapters) > 0 && len(o.Adapters) > 0:
+		return Overlap(h.Adapters, o.Adapters)
+	}
+	return h.ID != "" && h.Host == o.Host
+}
 
 // Node is a Kubernetes Node.
 type Node struct {
@@ -78,7 +97,7 @@ type Reason string
 const (
 	Claim    Reason = "node-deleted" // it was down, and its Node was deleted; its machine may return
 	Replaced Reason = "replaced"     // another machine has taken its place
-	Lost     Reason = "lost"         // a recovery has left it behind; with an empty disk, its machine may join
+	Lost     Reason = "lost"         // a recovery has left it behind; with an empty disk, its machine may still join
 	Declared Reason = "removed"      // a person has removed it
 )
 
@@ -126,17 +145,20 @@ func (r Roster) Recognize(a Applicant) Machine {
 
 // Is reports whether a runs on this machine. Name and address count only if nothing else was recorded.
 func (m Machine) Is(a Applicant) bool {
-	if m.Hardware.Place == "" {
+	if m.Hardware.Dir == "" {
 		m.Hardware = a.Hardware
 		if m.Name != a.Name || !Overlap(m.PeerURLs, a.PeerURLs) {
 			return false
 		}
 	}
-	return m.Hardware.IsHardwareOf(a.Hardware)
+	return m.Hardware.is(a.Hardware)
 }
 
 // IsGone reports whether the machine has left for good.
 func (m Machine) IsGone() bool { return m.Left == Replaced || m.Left == Declared }
+
+// IsAbsent reports whether the machine is no member, and is gone as soon as the cluster is complete without it.
+func (m Machine) IsAbsent() bool { return m.Left == Claim || m.Left == Lost }
 
 // isLive reports whether the machine is a member, or has a claim.
 func (m Machine) isLive() bool { return m.Left == "" || m.Left == Claim }
@@ -168,7 +190,7 @@ func (r Roster) Follow(members []clusterspec.Member) Roster {
 	r.Machines = slices.Clone(r.Machines)
 	for i, m := range r.Machines {
 		if m.Left == "" && !has(members, m.ID) {
-			r.Machines[i].Left = Lost
+			r.Machines[i].Left, r.Machines[i].Diverged = Lost, true
 		}
 	}
 	for _, member := range members {
@@ -177,7 +199,7 @@ func (r Roster) Follow(members []clusterspec.Member) Roster {
 		}
 		r = r.Edit(member.ID, func(m *Machine) {
 			m.Name, m.PeerURLs = cmp.Or(member.Name, m.Name), member.PeerURLs
-			m.Left, m.Since, m.Refused = "", time.Time{}, time.Time{} // a removed node can be forced
+			m.Left, m.Diverged, m.Since, m.Refused = "", false, time.Time{}, time.Time{} // a removed node can be forced
 		})
 	}
 	for len(r.Machines) > len(members)+maxFormer {
@@ -195,13 +217,21 @@ func (r Roster) Add(id uint64, a Applicant, claim Machine) Roster {
 	if a.Setting > r.highestSetting() { // as when the chart adds pods
 		r.Size = max(r.Size, a.Setting)
 	}
-	added := Machine{ID: id, Name: a.Name, PeerURLs: a.PeerURLs, Facts: a.Facts, Listed: a.Listed}
+	before := r.Recognize(a)
+	added := Machine{ID: id, Name: a.Name, PeerURLs: a.PeerURLs, Facts: a.Facts, Listed: a.Listed || before.Listed && !before.IsGone()}
 	if claim.ID != 0 {
-		added.Node, added.Listed, added.Was, added.Returned = claim.Node, claim.Listed, cmp.Or(a.Former, claim.ID), now()
+		added.Node, added.Was, added.Returned = claim.Node, cmp.Or(a.Former, claim.ID), now()
 	}
+	r = r.welcome(a, claim.ID)
+	r.Machines = append(r.Machines, added)
+	return r
+}
+
+// welcome returns r without the earlier records of a machine that is a member again.
+func (r Roster) welcome(a Applicant, claim uint64) Roster {
 	var kept []Machine
 	for _, m := range r.Machines {
-		switch isBack := m.Left != "" && (m.ID == claim.ID || m.Is(a)); {
+		switch isBack := m.Left != "" && (m.ID == claim || m.Is(a)); {
 		case !isBack:
 			kept = append(kept, m)
 		case m.Left == Declared: // Find needs the name, but the record no longer stands for a machine
@@ -209,7 +239,7 @@ func (r Roster) Add(id uint64, a Applicant, claim Machine) Roster {
 			kept = append(kept, m)
 		}
 	}
-	r.Machines = append(kept, added)
+	r.Machines = kept
 	return r
 }
 
@@ -228,7 +258,7 @@ func (r Roster) MakeWay(id uint64, a Applicant, claim Machine) Roster {
 	switch m := r.Machine(id); {
 	case id == claim.ID: // its return was interrupted, and may be again
 		return r.Retire(id, Claim)
-	case m.Is(a), !m.Hardware.IsHardwareOf(m.Hardware): // a pod cannot be recognized anyway
+	case m.Is(a), !m.Hardware.is(m.Hardware): // a pod cannot be recognized anyway
 		r.Machines = slices.DeleteFunc(slices.Clone(r.Machines), func(m Machine) bool { return m.ID == id })
 		return r
 	}

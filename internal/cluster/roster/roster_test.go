@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -26,7 +25,7 @@ func members(ids ...uint64) (all []clusterspec.Member) {
 
 func applicant(id uint64, setting int) Applicant {
 	m := member(id)
-	hardware := lineage.Writer{Host: m.Name, Machine: m.Name, Place: "/data"}
+	hardware := Hardware{Host: m.Name, ID: m.Name, Dir: "/data"}
 	return Applicant{Name: m.Name, PeerURLs: m.PeerURLs, Facts: Facts{Hardware: hardware, Setting: setting}}
 }
 
@@ -103,19 +102,18 @@ func TestNoMethodMakesARoster(t *testing.T) {
 }
 
 func TestRecognize(t *testing.T) {
-	card := func(m *lineage.Writer) { m.Adapters = []string{"card"} }
+	card := func(m *Hardware) { m.Adapters = []string{"card"} }
 	for name, tt := range map[string]struct {
-		before, now func(*lineage.Writer)
+		before, now func(*Hardware)
 		same        bool
 	}{
 		"unchanged":         {same: true},
-		"reinstalled":       {now: func(m *lineage.Writer) { m.Machine = "new" }},
-		"another directory": {now: func(m *lineage.Writer) { m.Place = "/other" }},
-		"a renamed clone":   {now: func(m *lineage.Writer) { m.Host = "new" }},
-		"renamed hardware":  {before: card, now: func(m *lineage.Writer) { m.Host = "new" }, same: true},
-		"a clone":           {before: card, now: func(m *lineage.Writer) { m.Adapters = []string{"other"} }},
-		"a pod":             {before: func(m *lineage.Writer) { m.Machine = "" }},
-		"a pod with an ID":  {before: func(m *lineage.Writer) { m.Namespace = "keelson" }},
+		"reinstalled":       {now: func(m *Hardware) { m.ID = "new" }},
+		"another directory": {now: func(m *Hardware) { m.Dir = "/other" }},
+		"a renamed clone":   {now: func(m *Hardware) { m.Host = "new" }},
+		"renamed hardware":  {before: card, now: func(m *Hardware) { m.Host = "new" }, same: true},
+		"a clone":           {before: card, now: func(m *Hardware) { m.Adapters = []string{"other"} }},
+		"a pod":             {before: func(m *Hardware) { m.ID = "" }},
 	} {
 		a := applicant(1, 0)
 		if tt.before != nil {
@@ -146,6 +144,9 @@ func TestLegacy(t *testing.T) {
 	}
 	r = r.Add(15, applicant(5, 0), Machine{})
 	restored := Beginning{Members: members(9), Legacy: r.Legacy()}.First()
+	if m := restored.Recognize(applicant(1, 0)); m.Left != Lost || !m.Diverged {
+		t.Errorf("a member of the old cluster has the record %+v", m)
+	}
 	for id, want := range map[uint64]bool{1: false, 2: true, 3: true, 4: false, 5: false} {
 		if got := restored.Recognize(applicant(id, 0)).IsGone(); got != want {
 			t.Errorf("machine %d is gone: %t", id, got)
@@ -227,7 +228,7 @@ func TestCompare(t *testing.T) {
 		for _, m := range members(tt.list...) {
 			urls = append(urls, m.PeerURLs...)
 		}
-		l := r.Compare(members(tt.present...), urls, len(urls))
+		l := r.Compare(members(tt.present...), tt.present, urls, len(urls))
 		got := fmt.Sprintf("size %d, changes %t, complete %t, surplus %v, unknown %v",
 			l.Size, l.Changes, l.Complete, idsOf(l.Surplus), idsOf(l.Unknown))
 		if got != tt.want {
@@ -236,8 +237,14 @@ func TestCompare(t *testing.T) {
 	}
 	joining := append(members(1), clusterspec.Member{ID: 2, PeerURLs: member(2).PeerURLs, Learner: true})
 	urls := slices.Concat(member(1).PeerURLs, member(2).PeerURLs)
-	if (Beginning{Members: joining}).First().Compare(joining, urls, 2).Complete || (Roster{}).Compare(joining, urls, 2).Changes {
-		t.Error("a learner completes a list, or a list changes a cluster without a roster")
+	if (Beginning{Members: joining}).First().Compare(joining, []uint64{1, 2}, urls, 2).Complete {
+		t.Error("a learner completes a list")
+	}
+	if (Beginning{Members: members(1, 2)}).First().Compare(members(1, 2), []uint64{1}, urls, 2).Complete {
+		t.Error("a voter that is down completes a list")
+	}
+	if (Roster{}).Compare(joining, nil, urls, 2).Changes {
+		t.Error("a list changes a cluster without a roster")
 	}
 }
 
@@ -251,9 +258,9 @@ func idsOf(all []clusterspec.Member) (ids []uint64) {
 // TestFormat pins format 1. The checksum of a mark fails unless a roster is written as it was read.
 func TestFormat(t *testing.T) {
 	const stored = `{"format":1,"version":7,"size":3,"machines":[{"id":2,"name":"n","peerURLs":["https://a:2380"],` +
-		`"hardware":{"host":"n","machine":"m","adapters":["a"],"place":"/data"},"setting":3,"listed":true,` +
+		`"hardware":{"dir":"/data","host":"n","id":"m","adapters":["a"]},"setting":3,"listed":true,` +
 		`"node":{"name":"cp","created":5,"ips":["10.0.0.1"]},"was":1,"returned":"2027-01-02T03:04:05Z",` +
-		`"left":"removed","since":"2027-01-03T03:04:05Z","refused":"2027-01-04T03:04:05Z"}]}`
+		`"left":"removed","diverged":true,"since":"2027-01-03T03:04:05Z","refused":"2027-01-04T03:04:05Z"}]}`
 	var r Roster
 	testaid.Must(t, json.Unmarshal([]byte(stored), &r))
 	if again, _ := json.Marshal(r); string(again) != stored || r.Machine(2).Left != Declared {

@@ -13,6 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
 const (
@@ -93,8 +95,29 @@ func Read(ctx context.Context, data Data) (s Stored, _ error) {
 	return s, err
 }
 
-// Keep stores the legacy of r in place of any links. It writes nothing for a cluster that its settings describe, which is
-// one that has the size setting, and that no machine has left.
+// InLog returns the record of a machine in the legacy that a closed store has. It is zero if there is none.
+func InLog(ctx context.Context, log eventlog.Log, a Applicant) (Machine, error) {
+	var seqs []int64
+	_, err := log.Load(ctx, func(r *eventlog.Record) error {
+		if r.Kind == eventlog.KindPut && string(r.Key) == legacyKey {
+			seqs = []int64{r.Seq}
+		}
+		return nil
+	})
+	if err != nil || seqs == nil {
+		return Machine{}, err
+	}
+	values, err := log.Values(ctx, seqs, nil)
+	if err != nil {
+		return Machine{}, err
+	}
+	var l Legacy
+	_ = json.Unmarshal(values[0], &l) // as in Read
+	return Roster{Machines: l.Machines}.Recognize(a), nil
+}
+
+// Keep stores the legacy of r in place of any links. It leaves a store without Kubernetes' Nodes alone, as long as its cluster has
+// the size setting and no machine is gone.
 func Keep(ctx context.Context, data Data, r Roster, setting int) error {
 	s, err := Read(ctx, data)
 	if err != nil {
@@ -102,7 +125,8 @@ func Keep(ctx context.Context, data Data, r Roster, setting int) error {
 	}
 	legacy := r.Legacy()
 	value, _ := json.Marshal(legacy) // it has only plain values
-	isPlain := s.value == nil && len(legacy.Gone) == 0 && legacy.Size == cmp.Or(legacy.Setting, setting)
+	matters := func(m Machine) bool { return m.IsGone() || m.Node.Name != "" }
+	isPlain := s.value == nil && !slices.ContainsFunc(r.Machines, matters) && legacy.Size == cmp.Or(legacy.Setting, setting)
 	if len(s.Links) == 0 && (isPlain || bytes.Equal(value, s.value)) {
 		return nil
 	}

@@ -66,7 +66,7 @@ func TestReleasedLinks(t *testing.T) {
 	}
 
 	testaid.Must(t, Keep(t.Context(), data, r, 0))
-	if s, err = Read(t.Context(), data); err != nil || len(s.Links) > 0 || len(s.Legacy.Gone) != 2 {
+	if s, err = Read(t.Context(), data); err != nil || len(s.Links) > 0 || len(s.Legacy.Machines) != 7 {
 		t.Errorf("afterwards, the data has %+v: %v", s, err)
 	}
 }
@@ -76,10 +76,17 @@ func TestKeep(t *testing.T) {
 	for _, step := range []struct {
 		roster Roster
 		writes string
-	}{{r, ""}, {r.Retire(3, Claim), ""}, {r.Resized(Resize{Size: 5}), "."}, {r.Resized(Resize{Size: 5}), "."}, {r, ".."}} {
+	}{{r, ""}, {r.Resized(Resize{Size: 5}), "."}, {r.Resized(Resize{Size: 5}), "."}, {r, ".."}} {
 		testaid.Must(t, Keep(t.Context(), data, step.roster, 3))
 		if data["writes"] != step.writes {
 			t.Fatalf("%+v: the data is %v", step.roster, data)
+		}
+	}
+	for _, r := range []Roster{r.Retire(3, Declared), r.Link(member(1), Node{Name: "cp1"})} {
+		data := memory{}
+		testaid.Must(t, Keep(t.Context(), data, r, 3))
+		if data["writes"] == "" {
+			t.Errorf("%+v is not stored", r)
 		}
 	}
 	data[legacyKey] = `{"format":2}`

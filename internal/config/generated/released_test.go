@@ -19,7 +19,7 @@ func TestReleasedSettings(t *testing.T) {
 	testaid.Must(t, os.WriteFile(file+".generated", stored, 0o600))
 	settings, err := Read(file)
 	testaid.Must(t, err)
-	want := map[string]string{"cluster-size": "3", "force-new-cluster": "", "join": "https://a:2380,https://b:2380"}
+	want := map[string]string{"force-new-cluster": "", "join": "https://a:2380,https://b:2380"} // no size overrides the operator's
 	if got := settings.InEffect(config); !maps.Equal(got, want) {
 		t.Errorf("in effect: %v, want %v", got, want)
 	}
