@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/history/historypb"
 	"github.com/keelson-io/keelson/internal/testaid"
 )
@@ -131,6 +132,7 @@ var refusals = map[string][2]codes.Code{
 
 	"/keelson.history.v1.Ledger/List":     {}, // see TestLedgerChecksRights
 	"/keelson.history.v1.Ledger/Exchange": {},
+	roster.Method:                         {}, // see TestOnlyRootResizes
 
 	"/keelson.history.v1.Purge/Purge": {codes.InvalidArgument, codes.PermissionDenied},
 
@@ -218,6 +220,17 @@ func TestEveryMethodChecksRights(t *testing.T) {
 	}
 	if _, err := m.kv.Range(root, &pb.RangeRequest{Key: []byte("k")}); err != nil {
 		t.Errorf("root: %v", err)
+	}
+}
+
+func TestOnlyRootResizes(t *testing.T) {
+	m := startMember(t, memberOptions{})
+	root, user := m.withUsers(t)
+	const allowed = codes.Unimplemented // the server has no peers
+	for want, ctx := range map[codes.Code]context.Context{codes.InvalidArgument: t.Context(), codes.PermissionDenied: user, allowed: root} {
+		if _, err := roster.Ask(ctx, m.conn, roster.Resize{Size: 3}); status.Code(err) != want {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }
 

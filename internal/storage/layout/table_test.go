@@ -40,7 +40,7 @@ func TestLists(t *testing.T) {
 		"protected": {
 			names(func(e Entry) bool { return Protected(example(e)) }),
 			"keelson.db keelson.db-batches history snapshot-id lineage recovery raft cluster-node keelson.db.lock keelson.db-lazy " +
-				"crashes last-datastore seat recovering inherited-settings purges purged last-backup-location restored-from " +
+				"crashes last-datastore seat invited recovering inherited-settings purges purged last-backup-location restored-from " +
 				"baseline-for-snapshots baseline-for-continuous-backup backup-in-use " +
 				"peer-protection longer-retentions rehearsal import-etcd.unfinished before-repair-* raft.new repair.partial",
 		},
