@@ -28,7 +28,11 @@ func followJoinPage(t *testing.T, site *docspage.Site) {
 	copyKeys(cp1, nodes[2])
 	onAll(nodes, next())
 	cp1.Await(next())
-	cp1.Do(page.Steps(t, "Use a playbook")())
+	again := page.Steps(t, "Use a playbook")()
+	if site.AllOptions {
+		again.Output = "Authentication is on…" + again.Output
+	}
+	cp1.Do(again)
 
 	cp4, add := site.Host("cp4", "10.0.0.4"), page.Steps(t, "Add or replace a node")()
 	cp1.Run("scp -p /etc/keelson/token cp4:/etc/keelson/")
@@ -46,7 +50,7 @@ func followJoinPage(t *testing.T, site *docspage.Site) {
 	cp4.PowerOff()
 	cp1.Await(next())
 	cp4.PowerOn()
-	cp4.Run(page.Take(t, "A machine that stays out", "keelson join") + " --yes")
+	cp4.Run("keelson join --yes")
 	cp1.Until("keelson status | grep '4 voters'")
 	cp1.Run("! keelson member remove cp4 && keelson member remove $(keelson member list | awk '/^cp4/ {print $2}')")
 	cp4.PowerOff()
