@@ -39,7 +39,7 @@ func TestFullEtcd(t *testing.T) {
 		r.awaitHealth()
 		r.nodes[1].says("curl -s 10.0.0.1:2381/metrics", "etcd_server_has_leader 1")
 		first.says("keelson --print-config", "election-timeout: 2000", "max-txn-ops: 500")
-		first.rollBackKeelson()
+		first.tryPreviousRelease("election-timeout: 2000", "max-txn-ops: 500")
 		first.write("/var/tmp/source", template)
 		first.run("keelson --check-config /var/tmp/source; cp /var/tmp/source /etc/keelson/keelson.yaml")
 		first.run("systemctl stop keelson; systemctl start keelson")
@@ -71,10 +71,11 @@ func (r *rig) tuneEtcd(flags ...string) {
 	r.awaitAPIs()
 }
 
-// rollBackKeelson runs the previous release with the generated settings, and then reinstalls this one.
-func (n *node) rollBackKeelson() {
+// tryPreviousRelease checks that it reads the generated settings, and names the format of the data that it refuses.
+func (n *node) tryPreviousRelease(settings ...string) {
 	n.host("install " + harness.PreviousBinary(n.t) + " bin/earlier")
-	n.run("cd " + n.dir + "/bin; systemctl stop keelson; mount --bind earlier keelson; systemctl start keelson")
-	n.run("etcdctl --endpoints=unix:///run/keelson/keelson.sock --command-timeout=1m put /earlier yes")
-	n.run("umount -l " + n.dir + "/bin/keelson")
+	n.says(n.dir+"/bin/earlier --print-config", settings...)
+	n.run("systemctl stop keelson")
+	n.says("timeout 1m setpriv --reuid=keelson --regid=keelson --clear-groups "+n.dir+"/bin/earlier --config-file=/etc/keelson/keelson.yaml",
+		"written by a newer keelson: it has schema version 3")
 }
