@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing/synctest"
@@ -14,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
+	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -393,6 +396,9 @@ func (a *actor) clone() {
 	synctest.Wait()
 	takeImage(original.root + "/var").writeTo(m.root + "/var")
 	m.copySettings(original)
+	if _, err := os.Stat(filepath.Join(m.dataDir(), layout.Raft)); err == nil && !isCluster(a.world) {
+		m.set("snapshot-schedule", "none") // docs/backup.md: the clone of a whole Raft cluster must not share its snapshots
+	}
 	m.enabled = true
 	m.boot()
 	a.pause(2 * time.Minute)
