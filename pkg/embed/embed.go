@@ -106,11 +106,7 @@ func launch(ctx context.Context, set *settings) (*Server, error) {
 		done:   make(chan struct{}),
 		ready:  make(chan struct{}),
 	}
-	err := s.open(ctx)
-	if err == nil && s.backend.node != nil {
-		err = s.backend.node.CheckRecoveries(ctx, s.backend.newest().store, set.backups.FindRecoveries)
-	}
-	if err != nil {
+	if err := s.open(ctx); err != nil {
 		s.closeListeners()
 		if s.backend != nil {
 			err = errors.Join(err, s.backend.stop())
@@ -216,6 +212,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.rememberDatastore(ctx)
 	if err := s.build(); err != nil {
 		return err
+	}
+	if node := s.backend.node; node != nil {
+		if err := node.CheckRecoveries(ctx, s.backend.newest().store, s.set.backups.FindRecoveries); err != nil {
+			return err
+		}
 	}
 	s.beginRun()
 	return nil
