@@ -184,7 +184,7 @@ func (y *year) renewRunning() {
 	// The new kube-apiserver refuses requests until it has loaded the roles.
 	first.until("kubectl delete --ignore-not-found node " + old.name)
 	old.kill()
-	first.until(status + " | grep 'was removed, because its Node cp2'")
+	first.until(status + " | grep 'former member cp2 is out for good'")
 }
 
 // reinstall puts a new system at the first machine's address.
@@ -359,13 +359,19 @@ func TestGuide(t *testing.T) {
 		check()
 		first.says(keelsonctl+"get /late", "yes")
 
-		// A recovery was a mistake: the other nodes were only away, and take writes before they meet the recovered one.
+		// A recovery was a mistake: the other nodes were only away. They wait for the operator, who lets them take writes again.
 		first.kill()
 		second.kill()
 		heir.until("keelson join --recover --yes")
+		heir.until(keelsonctl + "put /mistaken yes")
+		heir.until("keelson get --from=" + r.dir + "/shared /mistaken")
 		heir.kill()
 		first.boot()
 		second.boot()
+		for _, n := range r.nodes[:2] {
+			n.until(status + " 2>&1 | grep 'recovered while it was off'")
+		}
+		together(r.nodes[:2], "rm /var/lib/keelson/raft/claimed")
 		first.until(keelsonctl + "put /newer yes")
 		second.until(keelsonctl + "get /newer")
 		heir.boot()
