@@ -56,6 +56,9 @@ var wallClock = map[string]string{
 	"pkg/embed/metrics.go:Unix":                 "a metric says when the oldest history was written",
 	"pkg/raftlog/force.go:Unix":                 "when the revision was raised, for people",
 	"internal/store/eval.go:Unix":               "when a key was written, for people; when a login was, for servers that apply it late",
+	"internal/store/raise.go:Unix":              "the last write, to compare with the time of a recovery on another machine",
+	"internal/cluster/superseded.go:UTC":        "for people",
+	"pkg/raftlog/inspect.go:Unix":               "the age of a survivor's data, for people",
 	"internal/store/intact.go:Unix":             "the time at which a key was written, as the log has it; no deadline depends on it",
 
 	"internal/purge/purger/purger.go:Local": "the type ledger.Local, which is no time",
