@@ -71,6 +71,11 @@ func (m *machine) restore(args ...string) bool {
 		for _, running := range m.w.with(wanted) {
 			running.stop()
 		}
+		for _, former := range m.w.with(retired, dead, gone) {
+			if strings.Contains(out, "//"+former.ip.String()+":") {
+				former.stop()
+			}
+		}
 		out, ok = m.run(command...)
 	}
 	if choice := stateBeforeRollback.FindStringSubmatch(out); !ok && choice != nil {
