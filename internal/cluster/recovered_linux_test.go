@@ -209,14 +209,16 @@ func TestOldMajorityWaitsForOperator(t *testing.T) {
 			}
 			a.serves().put("k")
 			for _, m := range all {
-				if m.serves(); informant == "backup" {
+				m.serves()
+				if informant == "backup" {
 					testaid.Eventually(t, "the data has its record", func() bool { return lineage.Load(m.cfg.DataDir).Exists() })
 				}
 			}
 			for _, m := range all {
 				m.halt()
 			}
-			if a.recover(); informant == "backup" {
+			a.recover()
+			if informant == "backup" {
 				testaid.Eventually(t, "the backup knows", func() bool {
 					names, _ := lineage.List(t.Context(), objstore.Directory(backups), false) // the next try repeats it
 					records, _ := lineage.Read(t.Context(), objstore.Directory(backups), names, nil)

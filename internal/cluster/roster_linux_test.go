@@ -101,7 +101,8 @@ func TestRemovedMachineStaysOut(t *testing.T) {
 	a, b, c := all[0], all[1], all[2]
 	a.register(all...)
 	a.remove(c)
-	if c.endsAsRemoved().start().endsAsRemoved(); memberfile.Load(c.cfg.DataDir).Retired == "" {
+	c.endsAsRemoved().start().endsAsRemoved()
+	if memberfile.Load(c.cfg.DataDir).Retired == "" {
 		t.Error("the machine does not know that it is retired")
 	}
 	for _, m := range all[:2] {

@@ -1,6 +1,6 @@
 package health
 
-// This file lists every code that keelson status reports. To add a finding:
+// This file lists every code that keelson status reports. It is long because it is one table. To add a finding:
 //
 //  1. Add a constant and a row here. Scripts and alert rules match a code, so never rename or reuse a released one.
 //  2. Put the fact in a new field of Node, and fill it in Reporter.read. Older servers omit the field, so its zero
