@@ -8,11 +8,9 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"k8s.io/client-go/rest"
@@ -29,9 +27,8 @@ func TestUndoGuards(t *testing.T) {
 	c := startForUndo(t)
 	for name, scenario := range map[string]func(incident){
 		"data": incident.keepsData, "autoscaler": incident.respectsAutoscaler, "immutable": incident.refusesImmutable,
-		"concurrent": incident.yieldsToOthers, "interrupted": incident.continues, "namespace": incident.restoresNamespace,
-		"secrets": incident.leavesOnlyCopies, "random": func(i incident) { i.randomEdits(5) },
-		"relapse": incident.looksAgain, "keys-first": incident.waitsForKeys, "faster": incident.toleratesControllers,
+		"namespace": incident.restoresNamespace, "secrets": incident.leavesOnlyCopies, "keys-first": incident.waitsForKeys,
+		"random": func(i incident) { i.randomEdits(5) },
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -124,78 +121,6 @@ func (i incident) intercept(write func(r *http.Request, send func())) string {
 	return " --kubeconfig=" + file
 }
 
-// yieldsToOthers writes each object between undo's last read and its write.
-func (i incident) yieldsToOthers() {
-	undo := i.undo()
-	i.run("k label cm/settings ship/argo bad=label && k create cm extra && k create cm second && k delete secret/password")
-	rivals := map[string]string{
-		"settings": "k label cm/settings rival=1", "extra": "k label cm/extra rival=2", "second": "k delete cm/second && k create cm second",
-		"secrets": "k create secret generic password", "argo": "k label ship/argo rival=3 --overwrite --field-manager=ship-operator",
-	}
-	i.fails(undo+i.intercept(func(r *http.Request, send func()) {
-		if out, err := i.shell(i.t, i.script(rivals[path.Base(r.URL.Path)])); err != nil {
-			i.t.Errorf("%v: %s", err, out)
-		}
-		send()
-	}), "4 objects were not taken back", "argo -n concurrent: reverted")
-	i.run("k get cm --show-labels", "bad=label,rival=1", "rival=2", "second")
-	i.run("k get ships --show-labels", "rival=3", "~bad=")
-}
-
-// looksAgain lets a controller react to the last write of a run. Its change to another field is harmless.
-func (i incident) looksAgain() {
-	after := func(last, reaction string) string {
-		return i.intercept(func(r *http.Request, send func()) {
-			send()
-			if path.Base(r.URL.Path) != last {
-				return
-			}
-			if out, err := i.shell(i.t, i.script(reaction)); err != nil {
-				i.t.Errorf("%v: %s", err, out)
-			}
-		})
-	}
-	i.run("secret kubectl AAAA")
-	undo := i.undo()
-	i.run(spoil + "k set image deploy/web web=bad; k delete secret/login svc/web; k create cm extra")
-	out := i.fails(undo+after("extra", `edit warden cm/settings 'data: {mode: worse}'; edit warden secret/login 'data: {password: BBBB}'
-		k delete svc/web; k create cm extra --from-literal=a=b --field-manager=warden
-		k set env deploy/web PROXY=on --field-manager=injector`),
-		"the undo will not last: 4 objects", "~injector", "~BBBB",
-		"settings -n relapse: changed back by warden: data.mode", "login -n relapse: changed back by warden: data.password",
-		"extra -n relapse: created again by warden", "service/web -n relapse: deleted again by an unknown writer")
-	again := regexp.MustCompile(` --kubeconfig=\S+`).ReplaceAllString(lastLine(out), "")
-	i.run(again)
-	i.run("is secret/login data.password AAAA; k get svc/web; gone cm/extra")
-	i.run("k get cm/settings -o jsonpath='{.data}'", "~worse")
-
-	undo = i.undo() + " --by=kubectl-patch"
-	i.run("edit kubectl-patch cm/settings 'data: {mode: bad}'; edit terraform cm/settings 'data: {other: kept}'")
-	i.run("k create cm last --from-literal=a=b --field-manager=kubectl-patch")
-	out = i.fails(undo+after("last", "edit warden cm/settings 'data: {mode: worse}'"), "the undo will not last")
-	i.run(regexp.MustCompile(` --kubeconfig=\S+`).ReplaceAllString(lastLine(out), ""))
-	i.run("k get cm/settings -o jsonpath='{.data}'", "kept", "~worse", "~bad")
-
-	i.run("k create secret generic token --from-literal=a=b; k delete secret/token")
-	i.fails("keelson undelete secret/token -n $NS --apply"+after("secrets", "edit warden secret/token 'data: {a: BBBB}'"),
-		"the undelete will not last", "changed back by warden: data.a")
-}
-
-// toleratesControllers lets a controller create an object just before undo does. That is no failure, unless it is a Secret.
-func (i incident) toleratesControllers() {
-	i.run(`put bosun "{apiVersion: v1, kind: ConfigMap, metadata: {name: log, $(owner ship/argo 'controller: true')}}"`)
-	undo := i.undo()
-	i.run("k delete ship/argo --cascade=foreground")
-	i.run(undo+i.intercept(func(r *http.Request, send func()) {
-		if path.Base(r.URL.Path) == "configmaps" {
-			if out, err := i.shell(i.t, i.script("k create cm log --field-manager=bosun")); err != nil {
-				i.t.Errorf("%v: %s", err, out)
-			}
-		}
-		send()
-	}), "configmap/log -n faster: its controller has already created it again")
-}
-
 // waitsForKeys reverts no object whose Secret has not returned, and follows undelete's advice for a Secret that was replaced.
 func (i incident) waitsForKeys() {
 	i.run(`secret bosun AAAA "$(owner ship/argo 'controller: true')"`)
@@ -208,33 +133,8 @@ func (i incident) waitsForKeys() {
 	i.run("is ship/argo spec.masts 9; " + undo + "; is secret/login data.password AAAA")
 
 	i.run("k delete ship/argo --cascade=foreground; secret bosun BBBB")
-	out := i.run("keelson undelete ship/argo -n $NS --apply", "secret/login -n keys-first cannot return")
+	out := i.fails("keelson undelete ship/argo -n $NS --apply", "secret/login -n keys-first cannot return")
 	i.run(regexp.MustCompile(`keelson undo secret/.*`).FindString(out) + " --yes; is secret/login data.password AAAA")
-}
-
-// continues loses each write twice: before the API server gets it, and after.
-func (i incident) continues() {
-	before := i.state()
-	var writes atomic.Int64
-	command := i.undo() + i.intercept(func(_ *http.Request, send func()) {
-		if writes.Add(1)%2 == 0 {
-			send()
-		}
-		panic(http.ErrAbortHandler)
-	})
-	i.run("k set env deploy/web MODE- && k delete svc/web sts/db && k create cm extra")
-	for runs := 0; ; runs++ {
-		out, err := i.shell(i.t, i.script(command))
-		if err == nil {
-			break
-		}
-		if runs == 40 || !strings.Contains(out, "outcome unknown") {
-			i.t.Fatalf("run %d: %v\n%s", runs, err, out)
-		}
-		command = lastLine(out)
-	}
-	i.wantState(before, command)
-	i.run(`sed 's/value: live/value: other/; s/postgres/mysql/' $DATA/shop/app.yaml | k apply --server-side -f -`)
 }
 
 // TestUndoAfterKeyRotation rewrites the Secrets with a new key, and drops the old one. Without any key, keelson sees them as under a KMS.

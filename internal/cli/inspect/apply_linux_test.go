@@ -88,6 +88,8 @@ func TestUndoAsks(t *testing.T) {
 			switch {
 			case r.Method == http.MethodDelete && !r.URL.Query().Has("dryRun"):
 				wrote.Store(true)
+			case wrote.Load():
+				w.WriteHeader(http.StatusNotFound)
 			case r.Method == http.MethodDelete && tt.adopts:
 				s.Object("/registry/persistentvolumeclaims/default/data", "v1", "PersistentVolumeClaim", ownedByArgo, "")
 			case strings.HasSuffix(r.URL.Path, "/kube-system"):

@@ -2,7 +2,6 @@ package modify
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -131,19 +130,6 @@ func (a *applyFlags) outcomePrinter(cmd *cobra.Command) func(apply.Outcome) {
 	}
 }
 
-// recheck reports and counts the objects that controllers have changed back.
-func (a *applyFlags) recheck(ctx context.Context, cmd *cobra.Command, api *client.Client, traces []apply.Trace) int {
-	return apply.Recheck(ctx, api, traces, func(o apply.Outcome) {
-		o.Text = escape(o.Text)
-		a.outcomePrinter(cmd)(o)
-	})
-}
-
-func relapseError(command string, count int, then string) error {
-	return fmt.Errorf("the %s will not last: %s already changed back; stop or fix the writers named above, and %s",
-		command, query.Count(count, "object was", "objects were"), then)
-}
-
 // run creates the objects through the API server, and reports each on stdout.
 func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Client) error {
 	defer api.Close()
@@ -161,9 +147,9 @@ func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Cl
 		cli.Warnf(cmd, "%s", text)
 	}
 	sum, err := plan.Apply(ctx, api, apply.Options{DryRun: a.dryRun, Report: a.outcomePrinter(cmd)})
-	relapsed := 0
-	if err == nil && !a.dryRun {
-		relapsed = a.recheck(ctx, cmd, api, sum.Traces)
+	missed := 0
+	if err == nil {
+		missed, err = plan.Converge(ctx, api, sum.Goals, a.outcomePrinter(cmd))
 	}
 	a.report.addUndelete(plan, sum)
 	for _, text := range sum.Warnings {
@@ -190,8 +176,10 @@ func (a *applyFlags) run(cmd *cobra.Command, plan *undelete.Plan, api *client.Cl
 		err = fmt.Errorf("%s; fix this and run the command again to continue", escape(err.Error()))
 	case sum.Failed > 0:
 		err = fmt.Errorf("%d of %s failed; fix the causes and run the command again", sum.Failed, total)
-	case relapsed > 0:
-		err = relapseError("undelete", relapsed, "run the command again")
+	case missed > 0:
+		err = fmt.Errorf("%d of %s did not stay as restored; stop the programs named above, and run the command again", missed, total)
+	case len(plan.Lost) > 0 && plan.Empty == nil && plan.Incomplete == nil:
+		err = fmt.Errorf("%s cannot return; see the first warnings", query.Count(len(plan.Lost), "Secret or claim", "Secrets or claims"))
 	}
 	return errors.Join(cmp.Or(err, plan.Empty), plan.Incomplete)
 }

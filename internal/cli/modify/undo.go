@@ -29,9 +29,9 @@ place, recreates deleted ones, and deletes those created since. Without names, i
 a namespace and the objects of its Helm releases.
 
 It shows the plan, has the API server of your kubeconfig check it, and asks. If an object
-cannot be taken back, it changes nothing. It never overwrites a concurrent change, and can be
-interrupted and repeated. Afterwards it reports what controllers have changed back at once,
-and prints the command that undoes the undo.
+cannot be taken back, it changes nothing. It applies the plan until the result has held for
+three seconds, and exits with 0 only then. It never overwrites what a person changes meanwhile.
+To continue after a failure or an interruption, run the same command again.
 
 Undo leaves status and the work of controllers alone, and Secrets that a program may have
 generated. It first retains the volumes that a controller could delete in reaction. The plan
@@ -65,6 +65,7 @@ type undoer struct {
 	// Set by plan.
 	namespaced bool
 	commands   undoCommands
+	repeat     string // asks the user to run this one again
 	revert     string // the command that undoes this one
 }
 
@@ -226,6 +227,10 @@ func (u *undoer) prepareCommands(all *source.Reader, plan *undo.Plan) {
 	if plan.Operation != nil {
 		again = all.Command()
 	}
+	u.repeat = "run the same command again"
+	if u.cmd.Flags().Changed("at") { // its time may be relative
+		u.repeat += fmt.Sprintf(", with --revision=%d in place of a relative time", plan.Revision)
+	}
 	u.commands = newUndoCommands(plan, again, all.SourceFlags("since")+revision)
 	u.commands.cluster = clusterFlags(u.cmd)
 	if len(u.request.Exclude) > 0 {
@@ -333,7 +338,7 @@ func (u *undoer) confirm(plan *undo.Plan, api *client.Client) error {
 	}
 	newer, err := u.plan()
 	if err == nil && !plan.Within(newer) {
-		err = errors.New("nothing was changed, because the plan is out of date; for a new one, run:\n  " + u.commands.again)
+		err = errors.New("nothing was changed, because the plan is out of date; for a new one, " + u.repeat)
 	}
 	return err
 }
@@ -357,31 +362,20 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 	if err == nil && failed == 0 { // otherwise the command must also cover the runs that continue this one
 		u.revert += u.untilNow(ctx)
 	}
-	var relapsed []string
-	if err == nil {
-		apply.Recheck(ctx, api, plan.Traces, func(o apply.Outcome) {
-			if errors.Is(o.Err, apply.ErrChangedBack) {
-				relapsed = append(relapsed, o.Title)
-			}
-			o.Text = escape(o.Text)
-			u.outcomePrinter(u.cmd)(o)
-		})
-	}
 	u.report.Revert = u.revert
 	fmt.Fprint(u.cmd.OutOrStdout(), u.commands.nextSteps(plan.Advice))
 	cli.Notef(u.cmd, "to undo this undo, run:\n  %s", u.revert)
 	switch {
 	case errors.Is(err, undo.ErrStopped):
-		return fmt.Errorf("%w; fix the causes or add --partial, and run:\n  %s", err, u.commands.again)
+		return fmt.Errorf("%w; fix the causes or add --partial, and %s", err, u.repeat)
 	case err != nil:
-		return errors.New("the undo was interrupted; to continue, run:\n  " + u.commands.again)
-	case failed > 0:
-		return fmt.Errorf("%s not taken back in full; fix the causes, and run:\n  %s", query.Count(failed, "object was", "objects were"), u.commands.again)
+		return errors.New("the undo was interrupted; to continue, " + u.repeat)
 	case len(plan.Enforcers) > 0:
 		return fmt.Errorf("the undo will not last: %s will apply the repository again; revert the commit, or take the next steps above",
 			escape(strings.Join(plan.Enforcers, ", ")))
-	case len(relapsed) > 0:
-		return relapseError("undo", len(relapsed), "run:\n  "+strings.Join(u.commands.format(plan.Insist(relapsed)), "\n  "))
+	case failed > 0:
+		return fmt.Errorf("%s not taken back in full; fix the causes, or stop the programs named above. "+
+			"If a person has changed one, keep it with --exclude. Then %s", query.Count(failed, "object was", "objects were"), u.repeat)
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package modify
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -22,8 +21,6 @@ type undoCommands struct {
 }
 
 const untilFlag = "until-revision"
-
-var revisionFlag = regexp.MustCompile(` --revision=\d+`)
 
 // newUndoCommands bounds the commands at the plan's last revision, so that they leave the rescue work that follows it.
 func newUndoCommands(plan *undo.Plan, again, flags string) undoCommands {
@@ -70,11 +67,7 @@ func (c undoCommands) format(commands []decide.Command) (lines []string) {
 		if command.Include != "" {
 			line += " --include=" + string(command.Include)
 		}
-		flags := c.flags
-		if command.Revision != 0 {
-			flags = revisionFlag.ReplaceAllString(flags, fmt.Sprint(" --revision=", command.Revision))
-		}
-		line += c.cluster + flags + c.yes
+		line += c.cluster + c.flags + c.yes
 		if !command.Unbounded {
 			line += c.until
 		}

@@ -51,6 +51,7 @@ var bases = map[writers.Basis]string{
 	writers.Named:        "a controller, by its name",
 	writers.WritesStatus: "a controller, because it writes the status of ",
 	writers.HoldsLease:   "a controller, because it holds ",
+	writers.Reacts:       "a controller, because it has only reacted to ",
 	writers.Rewrites:     "a controller, because it keeps rewriting ",
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
 const (
@@ -38,6 +40,8 @@ var (
 type API struct {
 	// Await, unless it is nil, gets the error of each request. It may wait, and reports whether to send the request again.
 	Await func(error) bool
+	// Spares, unless it is nil, reports whether the user has asked to leave an object of a GROUP/RESOURCE alone.
+	Spares func(resource string, fields map[string]any) bool
 
 	client  *client.Client
 	manager string
@@ -117,15 +121,19 @@ func (r *API) locate(ctx context.Context, manifest map[string]any) (resource, er
 	return found, err
 }
 
-// Read returns the object that a manifest names, or nil if it does not exist, and its path.
-func (r *API) Read(ctx context.Context, manifest map[string]any) (current map[string]any, path string, err error) {
+// Path returns the path of the object that a manifest names.
+func (r *API) Path(ctx context.Context, manifest map[string]any) (string, error) {
 	found, err := r.locate(ctx, maps.Clone(manifest))
+	return found.path(nested.String(manifest, "metadata", "namespace"), nested.String(manifest, "metadata", "name")), err
+}
+
+// Read returns the object that a manifest names, or nil if it does not exist.
+func (r *API) Read(ctx context.Context, manifest map[string]any) (map[string]any, error) {
+	path, err := r.Path(ctx, manifest)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	path = found.path(nested.String(manifest, "metadata", "namespace"), nested.String(manifest, "metadata", "name"))
-	current, err = r.get(ctx, path)
-	return current, path, err
+	return r.get(ctx, path)
 }
 
 // findAnyVersion looks up the kind of an owner reference. If its version is not served, it
@@ -182,6 +190,39 @@ func (r *API) get(ctx context.Context, path string) (map[string]any, error) {
 		err = nil
 	}
 	return found, err
+}
+
+// maxConflicts limits how often a write is repeated because another was faster.
+const maxConflicts = 20
+
+// Modify calls write with the current object, or nil if there is none, and again if that fails with a conflict.
+func (r *API) Modify(ctx context.Context, path string, write func(current map[string]any) error) error {
+	for attempt := 1; ; attempt++ {
+		current, err := r.get(ctx, path)
+		if current != nil {
+			current, err = AsStored(current)
+		}
+		if err != nil {
+			return err
+		}
+		if err := write(current); client.Code(err) != http.StatusConflict || attempt == maxConflicts {
+			return err
+		}
+	}
+}
+
+// AsStored gives a served object the Go types of a stored one.
+func AsStored(served map[string]any) (map[string]any, error) {
+	text, err := client.Marshal(served)
+	if err != nil {
+		return nil, err
+	}
+	revision, err := strconv.ParseInt(nested.String(served, "metadata", "resourceVersion"), 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("the API server sent an invalid resource version: %w", err)
+	}
+	o, err := object.Decode(text, revision)
+	return o.Fields, err
 }
 
 // Write sends a change. Every change goes through it, so that a dry run makes none.

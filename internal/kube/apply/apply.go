@@ -1,11 +1,12 @@
-// Package apply creates deleted objects through a Kubernetes API server.
+// Package apply writes through a Kubernetes API server. Run creates deleted objects. Converge then holds the
+// cluster to a run's goals (goal.go, difference.go), and keeps controllers from replacing a restored key (keys.go).
 //
 // Objects are created in the given order and linked to their owners afterwards. Creating
 // owners first would let their controllers fill the gaps with empty volumes and new passwords.
 //
 // Invariant: a run keeps no state outside the cluster, so it can be killed and repeated. It
-// recognizes its earlier work by its field manager, and leaves other objects alone, except
-// for an untouched default ServiceAccount and the reservation of a released volume.
+// recognizes its earlier work by its field manager, and leaves other objects alone, except for an untouched
+// default ServiceAccount, the reservation of a released volume, and the threats to a restored key.
 package apply
 
 import (
@@ -30,6 +31,7 @@ type Object struct {
 	Args     string         // name it in a shell command
 	Manifest map[string]any // without owner references, but with a claim's old volume and a custom resource's status
 	UID      string         // the one it had
+	Type     object.Resource
 	Ties     cascade.Ties
 	Stored   map[string]any // as it was before its deletion
 	Doomed   bool           // the garbage collector will delete it, if it still has that UID
@@ -39,6 +41,9 @@ type Object struct {
 	// lacks was removed on purpose.
 	LinkedUID string
 
+	// Enforced means that the object has a Goal even if it exists, because it did not when the user asked for it.
+	Enforced bool
+
 	VolumeAdvice string // added to the report of a claim whose volume is gone
 
 	Warnings []string // set by Run: those that the API server sent for its changes
@@ -47,6 +52,7 @@ type Object struct {
 	resource resource
 	current  map[string]any // in the cluster; nil if it does not exist
 	created  bool           // by this run
+	made     map[string]any // with created: the API server's answer
 	updated  bool           // with created: Kubernetes had created it, and this run has patched it
 	failed   bool           // in any step, even after it was created
 
@@ -79,7 +85,9 @@ type Options struct {
 	NoLinks  bool // a later run restores the owner references
 	Managers bool // restore the field managers of all objects, not only of applied ones
 
-	Await func(error) bool // see API.Await
+	// See API.
+	Await  func(error) bool
+	Spares func(resource string, fields map[string]any) bool
 }
 
 // restorer is one run.
@@ -105,7 +113,7 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, options 
 		volumes: make(map[string]bool), namespaces: make(map[string]bool), defined: make(map[string]bool),
 		staying: make(map[string]bool), missing: make(map[prerequisite]string),
 	}
-	r.Await = options.Await
+	r.Await, r.Spares = options.Await, options.Spares
 	var sum Summary
 	if _, err := client.Do(ctx, http.MethodGet, "/api", nil); err != nil {
 		return sum, fmt.Errorf("%s: %w", client.Server, err)
@@ -182,6 +190,7 @@ func (r *restorer) restore(ctx context.Context, o *Object) (err error) {
 			o.current = nil
 			return err
 		}
+		o.Enforced = o.Enforced || r.namespaces[o.namespace()] // a controller has filled the new namespace
 		if err := r.keep(ctx, o); err != nil {
 			return err
 		}

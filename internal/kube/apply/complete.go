@@ -27,6 +27,8 @@ func (r *restorer) complete(ctx context.Context, o *Object) error {
 		err = r.awaitQuota(ctx, o)
 	case o.is("HorizontalPodAutoscaler"):
 		err = r.restoreScaledToZero(ctx, o)
+	case o.is("Secret"):
+		err = r.completeKey(ctx, o)
 	case o.is("Service"):
 		err = r.disown(ctx, o)
 	default:

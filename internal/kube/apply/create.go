@@ -62,7 +62,7 @@ func (r *restorer) create(ctx context.Context, o *Object, defined bool) (err err
 	if o.created = true; r.dryRun {
 		r.planned = append(r.planned, o)
 	} else {
-		o.current = made
+		o.current, o.made = made, made
 	}
 	if o.is("Namespace") {
 		r.namespaces[o.name()] = true

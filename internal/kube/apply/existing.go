@@ -51,7 +51,7 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 		// Kubernetes creates this account in every new namespace.
 		updated, err := r.Write(ctx, http.MethodPatch, o.path(), o.Manifest)
 		if err == nil {
-			o.current, o.created, o.updated = updated, true, true
+			o.current, o.made, o.created, o.updated = updated, updated, true, true
 			r.did(o, Done, "updated")
 		}
 		return err
@@ -66,6 +66,7 @@ func (r *restorer) keep(ctx context.Context, o *Object) error {
 // difference says how an existing object differs from its manifest, if that matters for its kind.
 func (o *Object) difference() string {
 	switch annotations := o.lacks("metadata", "annotations"); {
+	case o.Enforced:
 	case o.is("Secret", "ConfigMap") && (o.lacks("data") || o.lacks("binaryData")):
 		return ", but with other data, which is not replaced"
 	case o.is("Namespace") && o.lacks("metadata", "labels"): // they select admission and network policies

@@ -24,7 +24,7 @@ type Outcome struct {
 // Failure returns the outcome for an error.
 func Failure(title string, err error) Outcome {
 	text := err.Error()
-	if !errors.Is(err, ErrUnknown) {
+	if !errors.Is(err, ErrUnknown) && !isDifference(err) {
 		text = "failed: " + text
 	}
 	return Outcome{title, Failed, text, err}

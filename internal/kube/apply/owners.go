@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
@@ -28,7 +27,7 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 
 // linkOwner restores one owner reference, which it may modify.
 func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any) error {
-	old, owner := nested.String(ref, "uid"), strings.ToLower(nested.String(ref, "kind"))+"/"+nested.String(ref, "name")
+	old, owner := nested.String(ref, "uid"), titleOf(ref, nested.String(ref, "name"))
 	reportMissing := func(why string) {
 		namesake := func(has any) bool {
 			return nested.String(has, "kind") == ref["kind"] && nested.String(has, "name") == ref["name"]

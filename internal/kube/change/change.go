@@ -40,6 +40,9 @@ type step struct {
 	item bool
 }
 
+// itemNames are the fields that can name the items of a list.
+var itemNames = []string{"name", "type"}
+
 // Created returns the Change that created an object, given its first version.
 func Created(fields map[string]any) Change {
 	c := Change{At: timeOf(nested.Map(fields, "metadata")["creationTimestamp"])}
@@ -188,7 +191,7 @@ func (s step) keyIn(fields map[string]any) string {
 	if !s.item {
 		return "f:" + s.name
 	}
-	for _, field := range []string{"name", "type"} {
+	for _, field := range itemNames {
 		if key := fmt.Sprintf("k:{%q:%q}", field, s.name); fields[key] != nil {
 			return key
 		}
@@ -282,7 +285,7 @@ func formatPath(path []step) string {
 // if neither is unique.
 func byName(value any) (items map[string]any, names []string) {
 	list := nested.List(value)
-	for _, field := range []string{"name", "type"} {
+	for _, field := range itemNames {
 		items, names = make(map[string]any, len(list)), make([]string, 0, len(list))
 		for _, item := range list {
 			if name := nested.String(item, field); name != "" {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
@@ -34,14 +33,7 @@ type Controller struct {
 	progress   func(fields map[string]any) Progress
 	lists      func(status, applied map[string]any) bool
 
-	// For an object whose controller generates a Secret, even without owning it:
-	output string // the field of its spec that names the Secret
-
-	// For the requests from which a controller fills Secrets:
-	request   string // their GROUP/KIND
-	issues    string // the annotation, on both, that says for which object
-	key       string // the entry that it replaces unless that matches its newest request
-	temporary string // the label of the Secrets that it needs only until a request is answered
+	issuer *Issuer // for an object whose controller generates a key, even without owning its Secret
 }
 
 // controllers has what keelson knows about particular controllers, by resource.
@@ -69,59 +61,16 @@ var controllers = map[string]Controller{
 	HelmCharts: {applies: true, release: k3sRelease},
 	Addons:     {applies: true},
 
-	"certificates.cert-manager.io": {output: "secretName"},
-	"certificaterequests.cert-manager.io": {
-		Name: "cert-manager", request: "cert-manager.io/CertificateRequest",
-		issues: "cert-manager.io/certificate-name", key: "tls.key", temporary: "cert-manager.io/next-private-key",
-	},
+	"certificates.cert-manager.io": {issuer: &Issuer{
+		Name: "cert-manager", APIVersion: "cert-manager.io/v1", Kind: "Certificate", RequestKind: "CertificateRequest", Condition: "Issuing",
+		output: "secretName", issuedFor: "cert-manager.io/certificate-name", temporary: "cert-manager.io/next-private-key",
+		revision: "cert-manager.io/certificate-revision", answer: "tls.crt",
+		work: []string{"nextPrivateKeySecretName"}, scheduled: []string{"Renewing", "Expired", "ManuallyTriggered"},
+	}},
 }
 
 // ControllerOf returns the row of a resource.
 func ControllerOf(resource string) Controller { return controllers[resource] }
-
-// OutputOf returns the name of the Secret that an object's controller generates for it, or "".
-func OutputOf(resource string, fields map[string]any) string {
-	if field := controllers[resource].output; field != "" {
-		return nested.String(fields, "spec", field)
-	}
-	return ""
-}
-
-// IsTemporary reports whether a Secret's controller deletes it by itself, once it has stored the values elsewhere.
-func IsTemporary(secret map[string]any) bool {
-	for _, c := range controllers {
-		if c.temporary != "" && model.Mark(secret, c.temporary) == "true" && model.IsOwned(secret) {
-			return true
-		}
-	}
-	return false
-}
-
-// IsRequest reports whether a controller fills Secrets from objects of a GROUP/KIND.
-func IsRequest(kind string) bool {
-	for _, c := range controllers {
-		if c.request == kind {
-			return true
-		}
-	}
-	return false
-}
-
-// RequestsFor returns the resource of the requests from which a controller has filled a Secret, or "".
-func RequestsFor(secret map[string]any) string {
-	for resource, c := range controllers {
-		if c.issues != "" && model.Mark(secret, c.issues) != "" {
-			return resource
-		}
-	}
-	return ""
-}
-
-// Rejects reports whether a newer request makes the controller replace the key in an earlier version of a Secret. now may be nil.
-func (c Controller) Rejects(request, earlier, now map[string]any) bool {
-	sameKey := nested.String(earlier, "data", c.key) == nested.String(now, "data", c.key)
-	return !sameKey && model.Mark(request, c.issues) == model.Mark(earlier, c.issues)
-}
 
 func applicationEnforces(spec map[string]any) (heals, prunes bool) {
 	automated := nested.Map(spec, "syncPolicy", "automated")

@@ -4,6 +4,7 @@ package model
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/kube/nested"
@@ -52,3 +53,26 @@ func Finalizers(fields map[string]any) []any { return nested.List(fields, "metad
 func Mark(fields map[string]any, name string) string {
 	return cmp.Or(nested.String(fields, "metadata", "annotations", name), nested.String(fields, "metadata", "labels", name))
 }
+
+// Words returns the words in the values of an object, which include the names of those that it refers to.
+func Words(fields map[string]any) map[string]bool {
+	words := make(map[string]bool)
+	var add func(value any)
+	add = func(value any) {
+		for _, word := range wordPattern.FindAllString(nested.String(value), -1) {
+			words[word] = true
+		}
+		for name, part := range nested.Map(value) {
+			if name != ManagersField {
+				add(part)
+			}
+		}
+		for _, item := range nested.List(value) {
+			add(item)
+		}
+	}
+	add(fields)
+	return words
+}
+
+var wordPattern = regexp.MustCompile(`[\w.-]+`)

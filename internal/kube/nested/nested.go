@@ -3,6 +3,7 @@ package nested
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 )
 
@@ -44,4 +45,26 @@ func clone(value any) any {
 		return value
 	}
 	return value
+}
+
+// Same compares values. A null equals an absent field, since releases of Kubernetes differ in which they send.
+func Same(a, b any) bool {
+	x, y := Map(a), Map(b)
+	if x != nil && y != nil {
+		for name, value := range x {
+			if !Same(value, y[name]) {
+				return false
+			}
+		}
+		for name, value := range y {
+			if value != nil && x[name] == nil {
+				return false
+			}
+		}
+		return true
+	}
+	if List(a) != nil && List(b) != nil {
+		return slices.EqualFunc(List(a), List(b), Same)
+	}
+	return reflect.DeepEqual(a, b)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/manifest"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
@@ -28,10 +29,14 @@ func (p *planner) planApply(ctx context.Context) {
 	p.plan.secrets = make(map[string]map[string]any)
 	for _, c := range p.candidates {
 		e, made := p.prepare(ctx, c)
-		p.noteLost(c, e, made)
+		// A controller's reaction to an earlier run belongs to the incident. Undo has its own plan.
+		overwritten := c.exists() && e.Resource.Kind == "Secret" && len(p.Chosen) == 0 && apply.Reacted(p.lastWritten(c.key).Fields)
+		if !overwritten {
+			p.noteLost(c, e, made)
+		}
 		o := &apply.Object{
 			Title: e.FullTitle(), Args: e.Arguments(), Manifest: made.Fields, Stored: e.Object.Fields, Err: e.Err,
-			UID: c.uid, Ties: c.ties, Doomed: c.doomed, VolumeAdvice: p.volumeAdvice(c),
+			UID: c.uid, Type: e.Resource, Ties: c.ties, Doomed: c.doomed, Enforced: overwritten, VolumeAdvice: p.volumeAdvice(c),
 		}
 		for _, v := range p.successors(c) {
 			if c.owner != "" && len(v.ownerRefs) >= len(c.owners) {
@@ -49,7 +54,7 @@ func (p *planner) planApply(ctx context.Context) {
 		case made.Fields == nil:
 			continue
 		case manifest.BuiltinKind(made) == "" && e.Object.Fields["status"] != nil:
-			o.Manifest["status"] = e.Object.Fields["status"]
+			o.Manifest["status"] = gitops.IdleStatus(e.Group(), e.Object.Fields)
 		}
 		if made.IsSecret() && !p.ShowSecrets {
 			p.plan.secrets[o.Title] = nested.Map(o.Manifest, "data")
@@ -95,7 +100,7 @@ func supplants(now, old object.Object) bool {
 	}
 	volume := model.VolumeOf(now.Fields)
 	otherVolume := volume != "" && model.VolumeOf(old.Fields) != "" && volume != model.VolumeOf(old.Fields)
-	return otherVolume || apply.ReplacedValues(old.Fields, now.Fields) != ""
+	return otherVolume || apply.ReplacesValues(old.Fields, now.Fields)
 }
 
 // replaceAdvice says how to follow a warning that advises another restore of a created object.
@@ -127,7 +132,7 @@ type Result struct {
 	Total    int
 	Warnings []string // from the API server
 	Advice   []string
-	Traces   []apply.Trace // of the created objects
+	Goals    []*apply.Goal // for Plan.Converge
 }
 
 // Subset returns a plan with copies of the wanted objects. Each call of Apply needs its own, because it modifies them.
@@ -151,22 +156,15 @@ func (p *Plan) Subset(wanted func(title string) bool) *Plan {
 
 // Apply creates the objects through an API server; see apply.Run. The texts of its outcomes are safe to print.
 func (p *Plan) Apply(ctx context.Context, api *client.Client, options apply.Options) (r Result, err error) {
-	report := options.Report
-	options.Report = func(o apply.Outcome) {
-		if result, cause, ok := strings.Cut(o.Text, ": "); ok {
-			o.Text = result + ": " + query.MaskQuoted(cause, p.secrets[o.Title])
-		}
-		o.Text = escape(o.Text)
-		report(o)
-	}
+	options.Report = p.masking(options.Report)
 	for _, o := range p.unreadable {
 		options.Report(apply.Failure(o.Title, o.Err))
 	}
 	r.Summary, err = apply.Run(ctx, api, p.Objects, options)
 	r.Total, r.Failed = len(p.Objects)+len(p.unreadable), r.Failed+len(p.unreadable)
 	for _, o := range p.Objects {
-		if trace, ok := o.Trace(); ok {
-			r.Traces = append(r.Traces, trace)
+		if goal := o.Goal(); goal != nil && !options.DryRun {
+			r.Goals = append(r.Goals, goal)
 		}
 		for _, text := range o.Warnings {
 			r.Warnings = append(r.Warnings, o.Title+": the API server says: "+escape(query.MaskQuoted(text, p.secrets[o.Title])))
@@ -179,4 +177,26 @@ func (p *Plan) Apply(ctx context.Context, api *client.Client, options apply.Opti
 		r.Advice = append(r.Advice, p.ifExisting)
 	}
 	return r, err
+}
+
+// Converge follows Apply; see apply.Converge. It counts the goals that it has missed.
+func (p *Plan) Converge(ctx context.Context, c *client.Client, goals []*apply.Goal, report func(apply.Outcome)) (missed int, err error) {
+	err = apply.Converge(ctx, apply.NewAPI(c, apply.FieldManager, false), goals, p.masking(func(o apply.Outcome) {
+		if o.Result == apply.Failed {
+			missed++
+		}
+		report(o)
+	}))
+	return missed, err
+}
+
+// masking makes the texts of outcomes safe to print.
+func (p *Plan) masking(report func(apply.Outcome)) func(apply.Outcome) {
+	return func(o apply.Outcome) {
+		if result, cause, ok := strings.Cut(o.Text, ": "); ok {
+			o.Text = result + ": " + query.MaskQuoted(cause, p.secrets[o.Title])
+		}
+		o.Text = escape(o.Text)
+		report(o)
+	}
 }

@@ -12,7 +12,7 @@ func TestKeysReturn(t *testing.T) {
 		"+CERT", "cert-manager.io/certificates/n/ca spec.secretName=tls", "CERT", "cert-manager.io/certificates/n/ca",
 		"+KEY", `secrets/n/tls data={"tls.key":"b2xk"} metadata.annotations={"cert-manager.io/certificate-name":"ca"}`, "KEY", "secrets/n/tls",
 		"+REQUEST", `cert-manager.io/certificaterequests/n/r kind=CertificateRequest owner=cert-manager.io/certificates/n/ca `+
-			`metadata.annotations={"cert-manager.io/certificate-name":"ca"}`, "REQUEST", "cert-manager.io/certificaterequests/n/r",
+			`metadata.annotations={"cert-manager.io/certificate-name":"ca"}`,
 	).Replace
 	const (
 		certificate = "/registry/CERT"
@@ -38,18 +38,9 @@ func TestKeysReturn(t *testing.T) {
 			history: `namespaces/n; +KEY; namespaces/n deleting; -KEY; -namespaces/n; namespaces/n; KEY data={"tls.key":"bmV3"}`,
 			args:    "ns/n", want: "n@2 tls@3", lost: command,
 		},
-		"a newer request": {
-			history: "+CERT; +KEY; -KEY; +REQUEST",
-			args:    "secret/tls", lost: command, incomplete: true,
-		},
-		"the request that it came from": {history: "+CERT; +REQUEST; +KEY; -KEY", args: "secret/tls", want: "tls@4"},
-		"a request that is gone":        {history: "+CERT; +KEY; -KEY; +REQUEST; -REQUEST", args: "secret/tls", want: "tls@3"},
-		"a request of the deleted Certificate": {
-			history: "+CERT; +KEY; +REQUEST; -CERT; -KEY",
-			args:    certificate, want: "tls@3 ca@2",
-		},
-		"deleted after its Certificate":  {history: "+CERT; +KEY; -CERT; -KEY", args: certificate, want: "tls@3 ca@2"},
-		"deleted before its Certificate": {history: "+CERT; +KEY; -KEY; -CERT", args: certificate, want: "tls@3 ca@2"},
+		"while a new key is being issued": {history: "+CERT; +KEY; -KEY; +REQUEST", args: "secret/tls", want: "tls@3"},
+		"deleted after its Certificate":   {history: "+CERT; +KEY; -CERT; -KEY", args: certificate, want: "tls@3 ca@2"},
+		"deleted before its Certificate":  {history: "+CERT; +KEY; -KEY; -CERT", args: certificate, want: "tls@3 ca@2"},
 		"and unreadable": {
 			history: "+CERT; KEY junk; -KEY; -CERT",
 			args:    certificate, want: "tls@ ca@2", lost: "cannot be read", incomplete: true,

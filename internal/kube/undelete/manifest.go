@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/manifest"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
@@ -44,10 +45,11 @@ func (p *planner) prepare(ctx context.Context, c *candidate) (e *query.Entry, ma
 		if made, left = p.manifestOf(c, e); left != "" {
 			p.refuse(c, e)
 		}
-		if p.leaveOut(c, e, left, earlier) || p.leaveToUndo(ctx, c, e) {
+		if p.leaveOut(c, e, left, earlier) {
 			p.plan.Warnings = warnings // the new ones are about a manifest that is not used
 			return e, object.Object{}
 		}
+		p.warnOfIssuer(c, e)
 		p.suspend(ctx, c, e, made)
 		p.yieldDefault(ctx, c, e, made)
 		advisesOther := len(c.former) > 0 || c.replacement || len(c.missingClaims) > 0 || c.again != 0 || rebound != nil
@@ -56,6 +58,13 @@ func (p *planner) prepare(ctx context.Context, c *candidate) (e *query.Entry, ma
 		}
 	}
 	return e, made
+}
+
+// warnOfIssuer warns of a key that returns without the object for which it was generated. Only Plan.Apply can protect it.
+func (p *planner) warnOfIssuer(c *candidate, e *query.Entry) {
+	if issuer, _ := gitops.IssuerOf(e.Object.Fields); issuer != nil && c.named && !p.Apply {
+		p.warnf("%s may not last, because %s replaces a deleted key; --apply prevents that", e.FullTitle(), issuer.Name)
+	}
 }
 
 // refuse makes the plan incomplete if an argument names c.

@@ -93,7 +93,6 @@ type planner struct {
 	owners      map[string]*candidate    // by their IDs, those whose dependents were collected
 	definitions map[string]object.Object // by key
 	inputs      map[gitops.Link]input    // the sources and parents of syncs
-	requests    map[string][]request     // by resource, those that exist
 
 	unreadable []string
 	doubted    bool              // a warning names unreadable objects that may be dependents
@@ -110,7 +109,6 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 		Store: store, Request: r, plan: Plan{Skipped: make(map[Reason]map[string][]string)},
 		index: make(map[string]history), byKey: make(map[string]*candidate),
 		owners: make(map[string]*candidate), definitions: make(map[string]object.Object), inputs: make(map[gitops.Link]input),
-		requests: make(map[string][]request),
 	}
 	if err := p.selectCandidates(ctx); err != nil {
 		return nil, err

@@ -24,7 +24,6 @@ const (
 	claimedLater   = "may hold the data of a later claim"
 	jobsOwnPods    = "would run in addition to the pods of their Job; to restore one, undelete it without the Job"
 	resemblesList  = "kubectl would take them for lists because of their field items, and create those items instead; use --apply"
-	reissued       = "their controller is issuing a new key"
 	revoked        = "tokens that may have been revoked; to restore one, name it"
 	existsAgain    = "exist again"
 	notGoneYet     = "still being deleted; wait until they are gone, and run the command again"

@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
@@ -20,7 +20,7 @@ var ErrStopped = errors.New("the remaining steps were not taken, because the API
 // Apply takes the steps of a checked plan, and counts the objects that are not taken back in full. With partial, a failed
 // check does not stop it. The texts of its reports are safe to print. The error says why it stopped early.
 //
-//	steps that open gates ─▶ check the postponed steps, and wait for the gates ─▶ all other steps
+//	steps that open gates ─▶ check the postponed steps, and wait for the gates ─▶ all other steps ─▶ apply.Converge
 func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report func(apply.Outcome)) (int, error) {
 	failed, done, w := make(map[string]bool), make(map[*decide.Step]bool), &waiter{plan: p, since: make(map[*decide.Gate]time.Time)}
 	for _, problem := range p.Problems {
@@ -59,32 +59,24 @@ func (p *Plan) Apply(ctx context.Context, c *client.Client, partial bool, report
 		}
 	}
 	rest := &pass{Plan: p, client: c, done: done, waiter: w, report: count}
-	err := rest.run(ctx)
+	if err := rest.run(ctx); err != nil {
+		return len(failed), err
+	}
+	err := apply.Converge(ctx, rest.api, p.goals, func(o apply.Outcome) {
+		o.Text = p.explain(o.Title, o.Text)
+		count(outcome{Outcome: o})
+	})
 	return len(failed), err
 }
 
-// Insist returns the commands that take some traced objects back again, after controllers have changed them back.
-func (p *Plan) Insist(titles []string) (commands []decide.Command) {
-	for _, t := range p.Traces {
-		at := slices.IndexFunc(p.Steps, func(s *decide.Step) bool { return s.Title == t.Title })
-		if at < 0 || !slices.Contains(titles, t.Title) {
-			continue
-		}
-		s := p.Steps[at]
-		c := decide.Command{Namespace: s.Namespace, Include: decide.Controlled, Unbounded: true}
-		if !t.Deleted && (p.selective || t.New) { // the plan's revision would take back more than the step did
-			c.Revision, _ = strconv.ParseInt(decide.VersionOf(t.Fields), 10, 64)
-		}
-		alike := func(other decide.Command) bool { return other.Namespace == c.Namespace && other.Revision == c.Revision }
-		i := slices.IndexFunc(commands, alike)
-		if i < 0 {
-			i, commands = len(commands), append(commands, c)
-		}
-		if !slices.Contains(commands[i].Objects, s.Ref) {
-			commands[i].Objects = append(commands[i].Objects, s.Ref)
+// explain is outcome.explain for the object with a title.
+func (p *Plan) explain(title, text string) string {
+	for _, s := range p.Steps {
+		if s.Title == title {
+			text = outcome{step: s}.explain(text)
 		}
 	}
-	return commands
+	return printable.Line(text)
 }
 
 // How long a gate may keep refusing after its steps.

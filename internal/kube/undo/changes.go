@@ -38,8 +38,8 @@ type observer struct {
 func observe(ctx context.Context, store *query.Store, r Request) (*observer, error) {
 	o := &observer{Store: store, Request: r, changes: make(map[string]*decide.Change), around: make(map[string]differences)}
 	for _, stage := range []func(context.Context) error{
-		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readRequests, o.readEdits,
-		o.checkExclusions, o.checkWriters, o.readEvidence, o.readTime, o.readLive, o.readWaiting, o.readGraph,
+		o.readOperation, o.resolveExclusions, o.readSelected, o.readReleases, o.readNearby, o.readOutputs, o.readEdits, o.readIntact,
+		o.checkExclusions, o.checkWriters, o.readEvidence, o.readReactions, o.readTime, o.readLive, o.readWaiting, o.readGraph,
 	} {
 		if err := stage(ctx); err != nil {
 			return nil, err
@@ -337,16 +337,22 @@ func (o *observer) addWhere(ctx context.Context, matches func(*query.Entry) bool
 	return err
 }
 
-// readRequests adds the requests from which controllers have since filled the changed Secrets.
-func (o *observer) readRequests(ctx context.Context) error {
+// readOutputs adds the Secrets that controllers generate for the changed objects.
+func (o *observer) readOutputs(ctx context.Context) error {
 	wanted := make(map[[2]string]bool)
 	for _, c := range o.changes {
-		if resource := gitops.RequestsFor(c.Then.Fields); c.Is("Secret") && resource != "" {
-			wanted[[2]string{resource, c.Namespace}] = true
+		if name := c.Output(); name != "" && c.Selected {
+			wanted[[2]string{c.Namespace, name}] = true
 		}
 	}
 	if len(wanted) == 0 {
 		return nil
 	}
-	return o.addWhere(ctx, func(e *query.Entry) bool { return wanted[[2]string{e.Group(), e.Namespace}] })
+	matches := func(e *query.Entry) bool {
+		return e.Resource.Kind == "Secret" && wanted[[2]string{e.Namespace, e.Name}]
+	}
+	if err := o.addWhere(ctx, matches); err != nil {
+		return err
+	}
+	return o.each(ctx, o.where(matches), 0, o.addLive)
 }

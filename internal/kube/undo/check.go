@@ -109,7 +109,7 @@ func (p *Plan) checkRewrites(ctx context.Context, c *client.Client) {
 		if !problem.Rewritten {
 			return false
 		}
-		current, _, err := api.Read(ctx, map[string]any{
+		current, err := api.Read(ctx, map[string]any{
 			"apiVersion": strings.TrimPrefix(problem.Resource.Group+"/v1", "/"), "kind": problem.Resource.Kind,
 			"metadata": map[string]any{"namespace": problem.Namespace, "name": problem.Name},
 		})

@@ -93,6 +93,8 @@ func (o *observer) readGraph(ctx context.Context) error {
 		switch {
 		case !c.Selected && c.Vanishing():
 			namespaces[c.ContentsIn()] = true
+		case !c.Selected && c.Vital() && c.Missing() && model.IsOwned(c.Then.Fields): // it may have a successor
+			namespaces[c.Namespace] = true
 		case c.Routine, !c.Selected, len(c.Edits) == 0 && !c.Differs():
 		case c.Missing() && model.Owners(c.Then.Fields) != nil:
 			namespaces[""] = true // the owner may be cluster-scoped

@@ -37,10 +37,10 @@ func (p *Plan) Diff(s *decide.Step) []DiffLine {
 		return nil
 	}
 	current := s.Now.Fields
-	if served := p.served[s]; served != nil {
-		current = served
+	if goal := p.confirmed[s]; goal != nil {
+		current = goal.Before()
 	}
-	if decide.Same(current, s.Target) {
+	if nested.Same(current, s.Target) {
 		return []DiffLine{{Label: "metadata." + model.ManagersField}}
 	}
 	return describe(p.masker.Differences(s.Key, current, s.Target))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
@@ -26,7 +27,7 @@ func (o *observer) readEdits(ctx context.Context) error {
 		s.Pick = past.PickEdits
 	}
 	for key, c := range o.changes {
-		if !c.Routine && (selective || c.Differs() || c.Replaced()) {
+		if !c.Routine && (selective || c.Differs() || c.Replaced() || c.Output() != "") {
 			wanted[key], s.Ranges = c, append(s.Ranges, past.Key(key))
 		}
 	}
@@ -65,8 +66,8 @@ func (o *observer) addEdit(c *decide.Change, v *past.Version, line *query.LogLin
 	if len(v.Value) > 0 {
 		e.After.Version = retain(v)
 	}
-	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted) // it may be the first readable copy
-	if n := len(c.Edits); n > 0 && o.continues(c.Edits[n-1], e) && !rewrite {
+	rewrite := len(e.By) == 0 && errors.Is(c.Then.Err, object.ErrEncrypted)                  // it may be the first readable copy
+	if n := len(c.Edits); n > 0 && o.continues(c.Edits[n-1], e) && !rewrite && !c.Issued() { // any of its keys may be wanted
 		c.Edits[n-1].After = e.After
 		c.Edits[n-1].Further = append(c.Edits[n-1].Further, decide.Write{Revision: e.Revision, Time: e.Time})
 		return
@@ -102,6 +103,38 @@ func (o *observer) decodeEdits(c *decide.Change) {
 		decode(&c.Edits[i].Before)
 		decode(&c.Edits[i].After)
 	}
+}
+
+// readIntact forgets what has happened to a deleted object since the first deletion of its cascade began. That is the teardown.
+func (o *observer) readIntact(ctx context.Context) error {
+	byBeginning := make(map[int64]map[string]*decide.Change)
+	for c, began := range o.cluster.Beginnings() {
+		// A volume's last policy says whether its data is left, and Helm's record shows the deletion of its release.
+		if c.Is("PersistentVolume") || c.Record() != (helm.Release{}) || c.DeletedUntouched() {
+			continue
+		}
+		if byBeginning[began] == nil {
+			byBeginning[began] = make(map[string]*decide.Change)
+		}
+		byBeginning[began][c.Key] = c
+	}
+	for began, changes := range byBeginning {
+		s := past.Selection{Thinned: true, Match: func(key []byte) bool { return changes[string(key)] != nil }}
+		for key := range changes {
+			s.Ranges = append(s.Ranges, past.Key(key))
+		}
+		if len(changes) > maxRanges {
+			s.Ranges = []past.Range{past.Prefix(o.Prefix)}
+		}
+		err := o.Live(ctx, s, began-1, func(v *past.Version) error {
+			changes[string(v.Key)].EndAt(began, o.stateOf(retain(v)))
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (o *observer) readEvidence(ctx context.Context) error {

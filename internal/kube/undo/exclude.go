@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/kubemeta"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
@@ -111,4 +113,10 @@ func (o *observer) writesElsewhere(ctx context.Context, name string) (known bool
 		return nil
 	})
 	return known, err
+}
+
+// spares reports whether the user has excluded or protected a current object of a GROUP/RESOURCE.
+func (o *observer) spares(resource string, fields map[string]any) bool {
+	key := o.Prefix + path.Join(resource, nested.String(fields, "metadata", "namespace"), nested.String(fields, "metadata", "name"))
+	return decide.IsProtected(fields) || o.excludes(o.ParseKey(&past.Version{Key: []byte(key)}))
 }

@@ -55,14 +55,16 @@ func (r *pass) add(o outcome) {
 	}
 }
 
-func (r *pass) trace(all ...apply.Trace) {
+// pursue adds the goal of a step that was taken.
+func (r *pass) pursue(goal *apply.Goal) {
 	if !r.dryRun {
-		r.Traces = append(r.Traces, all...)
+		r.goals = append(r.goals, goal)
 	}
 }
 
 func (r *pass) run(ctx context.Context) error {
 	r.api, r.trial = apply.NewAPI(r.client, decide.FieldManager, r.dryRun), apply.NewAPI(r.client, decide.FieldManager, true)
+	r.api.Spares = r.exclusions.spares
 	if r.waiter != nil {
 		r.api.Await = func(err error) bool { return r.waiter.await(ctx, err, !r.onlyFirst) }
 	}
@@ -150,16 +152,25 @@ func (r *pass) recreate(ctx context.Context) error {
 		case o.Result != apply.Exists:
 			r.add(outcome{Outcome: o, step: s})
 		case s.Action != decide.Recreate, r.done[s]:
-		case s.Replaceable():
-			o.Result, o.Text = apply.Noted, "its controller has already created it again"
-			r.add(outcome{Outcome: o, step: s})
-		default:
+		case s.Is("PersistentVolumeClaim", "Node"): // its fields do not show whether it is as good
 			r.add(outcome{Outcome: apply.Failure(o.Title, errCreated), step: s})
+		default: // its goal decides
+			o.Result, o.Text = apply.Noted, "has already been created again"
+			r.add(outcome{Outcome: o, step: s})
 		}
 	}
-	options := apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await}
+	for _, o := range plan.Objects {
+		s := r.returning[o.Title]
+		o.Enforced = s != nil && s.Action == decide.Recreate && !r.done[s]
+	}
+	options := apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await, Spares: r.api.Spares}
 	result, err := plan.Apply(ctx, r.client, options)
-	r.trace(result.Traces...)
+	for _, goal := range result.Goals {
+		if r.returning[goal.Title] != nil {
+			goal.Evidence = r.evidence
+			r.pursue(goal)
+		}
+	}
 	for _, o := range plan.Objects {
 		s := r.returning[o.Title]
 		if o.Written && s != nil && s.Action == decide.Complete {

@@ -1,11 +1,13 @@
 // Package undo returns live Kubernetes objects to an earlier state.
 //
-//	observe (changes.go, edits.go, context.go) ─▶ package decide ─▶ Plan.Check ─▶ Plan.Apply ─▶ apply.Recheck
+//	observe (changes.go, edits.go, context.go) ─▶ package decide ─▶ Plan.Check ─▶ Plan.Apply ─▶ apply.Converge
 //
 // New reads only the store. Check and Apply talk only to an API server, and hand deleted objects to package undelete.
 //
+// Check fixes the target, which is a goal for each step. Apply succeeds only if the cluster has it.
+//
 // Invariant: a run keeps no state outside the cluster. A new plan for the same revision has exactly
-// the steps that an interrupted run has left.
+// the steps that an interrupted run has left, or that controllers have taken back.
 //
 // # What stays without --include=data
 //
@@ -74,19 +76,20 @@ type Plan struct {
 	// Unretainable has the volumes that Check could not retain, with the reasons. A plan that knows them leaves the steps that need them.
 	Unretainable map[string]string
 
-	selective  bool                    // it leaves some of people's changes to the objects of its steps
+	evidence   *writers.Evidence
+	exclusions *observer               // it can only tell what the user has excluded
 	masker     *query.Store            // without a reader
 	deleted    *undelete.Plan          // nil if there is nothing to recreate
 	returning  map[string]*decide.Step // the objects of deleted, by title
 	namespaces []*decide.Live          // they identify the cluster
 
 	// Set by Check.
-	served    map[*decide.Step]map[string]any // the object from which the target was last made
-	postponed bool                            // a gate has refused a step
+	confirmed map[*decide.Step]*apply.Goal // of the reverts
+	postponed bool                         // a gate has refused a step
 
 	// Set by Apply.
 	retained map[*decide.Step]bool
-	Traces   []apply.Trace
+	goals    []*apply.Goal // of the steps that were taken
 }
 
 // New makes a plan, which stays valid after the store is closed. The store must have the cluster's current state.
@@ -98,10 +101,10 @@ func New(ctx context.Context, store *query.Store, r Request) (*Plan, error) {
 	r = o.Request
 	p := &Plan{
 		Revision: r.Revision, Time: o.Time, Operation: o.operation, masker: &query.Store{Options: store.Options, Prefix: store.Prefix},
-		served: make(map[*decide.Step]map[string]any), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
+		confirmed: make(map[*decide.Step]*apply.Goal), retained: make(map[*decide.Step]bool), Unretainable: make(map[string]string),
 	}
 	p.Newest, _ = store.Revisions()
-	p.selective = o.operation != nil || len(r.By) > 0 || r.Until != 0
+	p.evidence, p.exclusions = o.cluster.Evidence, &observer{Store: p.masker, excluded: o.excluded}
 	p.Until = cmp.Or(r.Until, p.Newest)
 	request := &decide.Request{
 		Revision: r.Revision, Time: o.Time, Namespace: o.scope(o.Namespace), By: r.By, Operation: o.operation != nil,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
@@ -14,15 +13,15 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
-	"github.com/keelson-io/keelson/internal/kube/object"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
-var errChanged = errors.New("someone has changed it since the plan was made")
-
-// maxAttempts limits how often a write is repeated because a controller was faster.
-const maxAttempts = 20
+var (
+	errChanged = errors.New("someone has changed it since the plan was made")
+	errDeleted = &client.StatusError{Code: http.StatusNotFound, Message: "someone has deleted it since the plan was made"}
+	errRefused = errors.New("the API server changes the values back")
+)
 
 func (r *pass) retain(ctx context.Context, o *outcome) error {
 	api := apply.NewAPI(r.client, writers.VolumeGuard, r.dryRun)
@@ -35,93 +34,144 @@ func (r *pass) retain(ctx context.Context, o *outcome) error {
 	return err
 }
 
+// newGoal returns a goal for the object of a step, in the API version of one of its versions.
+func (r *pass) newGoal(ctx context.Context, s *decide.Step, version map[string]any) (*apply.Goal, error) {
+	if manifest := decide.Manifest(version); manifest != nil { // a request has none
+		version = manifest
+	}
+	path, err := r.api.Path(ctx, version)
+	return &apply.Goal{Title: s.Title, Path: path, Type: s.Resource, Evidence: r.evidence, Reactors: s.Reactors}, err
+}
+
 func (r *pass) delete(ctx context.Context, o *outcome) error {
-	o.Text = "deleted"
-	err := r.ifUnchanged(ctx, o.step, o.step.Now.Fields, func(path string, current map[string]any) error {
-		if why := o.step.Loss(current); why != "" {
+	s := o.step
+	goal, err := r.newGoal(ctx, s, s.Now.Fields)
+	if err != nil {
+		return err
+	}
+	remove := func(ctx context.Context, current map[string]any) error {
+		if why := s.Loss(current); why != "" {
 			return errors.New(why)
 		}
-		if err := r.api.Delete(ctx, path, current, o.step.Orphans); err != nil {
-			return err
+		err := r.api.Delete(ctx, goal.Path, current, s.Orphans)
+		if client.Code(err) == http.StatusNotFound {
+			return nil
 		}
-		r.trace(apply.Trace{Title: o.Title, Path: path, Fields: current, Deleted: true})
-		return nil
+		return err
+	}
+	err = r.api.Modify(ctx, goal.Path, func(current map[string]any) error {
+		switch {
+		case current == nil: // it may have gone with its owner
+			return nil
+		case !s.Unchanged(current):
+			return errChanged
+		}
+		return remove(ctx, current)
 	})
-	if client.Code(err) == http.StatusNotFound { // it may have gone with its owner
-		return nil
+	if o.Text = "deleted"; err == nil {
+		goal.Remove(s.Now.Fields, remove)
+		r.pursue(goal)
 	}
 	return err
 }
 
-func (r *pass) revert(ctx context.Context, o *outcome) error {
-	var written map[string]any
-	err := r.ifUnchanged(ctx, o.step, o.step.Now.Fields, func(path string, current map[string]any) (err error) {
-		if o.step.Converts {
-			if current, path, err = r.convert(ctx, o.step, current); err != nil {
-				return err
-			}
+// confirm returns the goal of a revert. The first call fixes it, which is usually before the user sees the plan.
+func (r *pass) confirm(ctx context.Context, s *decide.Step) (*apply.Goal, error) {
+	if r.confirmed[s] != nil {
+		return r.confirmed[s], nil
+	}
+	version := s.Now.Fields
+	if s.Converts {
+		version = s.Then.Fields
+	}
+	goal, err := r.newGoal(ctx, s, version)
+	if err != nil {
+		return nil, err
+	}
+	goal.Optional, goal.Managers = s.Then.Created > r.Revision, s.Managers
+	err = r.api.Modify(ctx, goal.Path, func(current map[string]any) error {
+		switch {
+		case current == nil:
+			return errDeleted
+		case decide.VersionOf(current) == decide.VersionOf(s.Now.Fields): // it has the API server's defaults and version
+			s.Target = s.Reverted(current)
+		case !s.Converts:
+			current = s.Now.Fields
+		default:
+			return errChanged
 		}
-		written, err = r.write(ctx, o, path, current)
+		goal.Revert(current, s.Target)
+		r.confirmed[s] = goal
+		return nil
+	})
+	return goal, err
+}
+
+func (r *pass) revert(ctx context.Context, o *outcome) error {
+	goal, err := r.confirm(ctx, o.step)
+	if err != nil {
+		return err
+	}
+	key, err := r.keyOf(ctx, o.step)
+	if err != nil {
+		return err
+	}
+	var written map[string]any
+	err = r.api.Modify(ctx, goal.Path, func(current map[string]any) (err error) {
+		if current == nil {
+			return errDeleted
+		}
+		written, err = r.write(ctx, o, goal, current)
 		return err
 	})
 	if err != nil || r.dryRun {
 		return err
 	}
-	return r.ifUnchanged(ctx, o.step, written, func(path string, current map[string]any) error {
-		entries := o.step.Managers(current)
-		if len(entries) == 0 {
-			entries = []any{map[string]any{}} // an empty list would leave them unchanged
+	if key != nil {
+		if err := key.Protect(ctx, r.api); err != nil {
+			return err
 		}
-		model.SetEntries(current, entries)
-		stored, err := r.api.Write(ctx, http.MethodPut, path, current)
-		if err == nil {
-			isNew := o.step.Then.Created > r.Revision
-			r.trace(apply.Trace{Title: o.Title, Path: path, Fields: stored, New: isNew, Lost: r.lost(o.step, written)})
-		}
+		r.pursue(key)
+	}
+	if err := goal.Finish(ctx, r.api, written); err != nil {
 		return err
-	})
+	}
+	r.pursue(goal)
+	return nil
 }
 
-// lost returns the Trace.Lost of a reverted object.
-func (r *pass) lost(s *decide.Step, written map[string]any) func(map[string]any) string {
-	before := r.served[s]
-	return func(current map[string]any) string {
-		current, err := asStored(current)
-		if err != nil {
-			return err.Error()
-		}
-		return s.Relapse(before, written, current)
+// keyOf returns the goal for a Secret that must keep its values when a step is taken; nil if there is none.
+func (r *pass) keyOf(ctx context.Context, s *decide.Step) (*apply.Goal, error) {
+	if s.Keeps == nil {
+		return nil, nil
 	}
-}
-
-// convert returns the current object in the API version of the earlier one.
-func (r *pass) convert(ctx context.Context, s *decide.Step, current map[string]any) (map[string]any, string, error) {
-	converted, path, err := r.read(ctx, s.Then.Fields)
-	if err != nil {
-		return nil, "", err
-	}
-	if decide.VersionOf(converted) != decide.VersionOf(current) {
-		return nil, "", &client.StatusError{Code: http.StatusConflict, Message: "it keeps changing"}
-	}
-	return converted, path, nil
+	path, err := r.api.Path(ctx, s.Keeps.Fields)
+	goal := &apply.Goal{Title: s.Keeps.Title, Path: path, Type: s.Keeps.Resource, Evidence: r.evidence}
+	goal.Keep(s.Keeps.Fields)
+	return goal, err
 }
 
 // write reverts as much of an object as the API server accepts, and returns the stored result.
-func (r *pass) write(ctx context.Context, o *outcome, path string, current map[string]any) (map[string]any, error) {
+func (r *pass) write(ctx context.Context, o *outcome, goal *apply.Goal, current map[string]any) (map[string]any, error) {
 	s := o.step
 	*o = outcome{Outcome: apply.Outcome{Title: s.Title, Text: "reverted"}, step: s}
-	r.served[s], s.Target = current, s.Reverted(current)
-	if same := decide.Same(s.Target, current); same && !r.dryRun {
+	target, err := goal.Next(current)
+	if err != nil {
+		return nil, err
+	}
+	if err := goal.Prepare(ctx, r.api); err != nil {
+		return nil, err
+	}
+	if same := nested.Same(target, current); same && !r.dryRun {
 		return current, nil
 	} else if same && s.Converts {
 		r.needless = append(r.needless, s)
 	}
-	written, err := put(ctx, r.api, path, s.Target)
-	if part := r.acceptedPart(ctx, s, path, current, err); part != nil {
-		o.kept, o.Err = decide.ChangedPaths(part, s.Target), err
-		o.note(", except for " + o.kept + ": " + err.Error())
-		s.Target = part
-		written, err = put(ctx, r.api, path, part)
+	written, err := r.api.Put(ctx, goal.Path, target)
+	if part := r.acceptedPart(ctx, s, goal.Path, current, target, err); part != nil {
+		o.keep(decide.ChangedPaths(part, target), err)
+		s.Target, target = part, part
+		written, err = r.api.Put(ctx, goal.Path, part)
 	}
 	if err != nil {
 		return nil, err
@@ -129,10 +179,9 @@ func (r *pass) write(ctx context.Context, o *outcome, path string, current map[s
 	if r.dryRun && s.Moved() && len(r.client.Dropped) > 0 {
 		return nil, fmt.Errorf("it was stored as %s, and its current version lacks %s", s.Then.Fields["apiVersion"], strings.Join(r.client.Dropped, ", "))
 	}
-	if written, err = asStored(written); err != nil {
-		return nil, err
-	}
-	if paths := s.Deviation(s.Target, written); paths != "" {
+	if paths := goal.Refused(target, written); paths != "" {
+		o.keep(paths, errRefused)
+	} else if paths := s.Deviation(target, written); paths != "" {
 		o.note(", but the API server changes " + paths)
 	}
 	for _, warning := range r.client.Warnings {
@@ -146,83 +195,34 @@ func (o *outcome) note(more string) {
 	o.Text += more
 }
 
+// keep records fields that cannot go back.
+func (o *outcome) keep(paths string, why error) {
+	o.kept, o.Err = paths, why
+	o.note(", except for " + paths + ": " + why.Error())
+}
+
 // acceptedPart returns the target of a refused step without the fields that cannot go back, or nil if nothing can.
-func (r *pass) acceptedPart(ctx context.Context, s *decide.Step, path string, current map[string]any, refusal error) map[string]any {
+func (r *pass) acceptedPart(ctx context.Context, s *decide.Step, path string, current, target map[string]any, err error) map[string]any {
 	switch {
-	case !slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}, client.Code(refusal)):
+	case !slices.Contains([]int{http.StatusBadRequest, http.StatusForbidden, http.StatusUnprocessableEntity}, client.Code(err)):
 		return nil
-	case r.waiter == nil && len(r.gatesOf(s.Title, refusal)) > 0: // it is checked later
+	case r.waiter == nil && len(r.gatesOf(s.Title, err)) > 0: // it is checked later
 		return nil
 	case s.Is("CustomResourceDefinition"): // its annotations describe its schema
 		return nil
 	}
 	var conflict bool
 	accepted := func(candidate map[string]any) bool {
-		_, err := put(ctx, r.trial, path, candidate)
+		_, err := r.trial.Put(ctx, path, candidate)
 		conflict = conflict || client.Code(err) == http.StatusConflict
 		return err == nil
 	}
 	part := current
 	if accepted(current) {
-		part = decide.Keep(s.Target, current, decide.Narrow(current, s.Target, accepted))
+		part = decide.Keep(target, current, decide.Narrow(current, target, accepted))
 	}
 	if changed := decide.ChangedPaths(current, part); !conflict && (changed == "" || changed == query.LastAppliedPath) {
 		return nil
 	}
 	return part // after a conflict, its write has one too, and everything is repeated
-}
-
-// put writes an object, whose UID and resource version are preconditions.
-func put(ctx context.Context, api *apply.API, path string, target map[string]any) (map[string]any, error) {
-	target = nested.Clone(target)
-	entries := slices.DeleteFunc(model.Entries(target), func(entry any) bool { return model.Manager(entry) == decide.FieldManager })
-	// Without the marker, a write that only removes fields would have no manager.
-	model.SetEntries(target, append(entries, apply.Marker(decide.FieldManager, target["apiVersion"])))
-	return api.Write(ctx, http.MethodPut, path, target)
-}
-
-// ifUnchanged calls write with the current version of an object, provided that only controllers have changed it.
-func (r *pass) ifUnchanged(ctx context.Context, s *decide.Step, expected map[string]any, write func(path string, current map[string]any) error) error {
-	for attempt := 1; ; attempt++ {
-		current, path, err := r.read(ctx, expected)
-		if err != nil {
-			return err
-		}
-		if !s.Unchanged(expected, current) {
-			return errChanged
-		}
-		if err := write(path, current); client.Code(err) != http.StatusConflict || attempt == maxAttempts {
-			return err
-		}
-	}
-}
-
-// read returns the current object in the API version of a stored one, and its path.
-func (r *pass) read(ctx context.Context, stored map[string]any) (map[string]any, string, error) {
-	if manifest := decide.Manifest(stored); manifest != nil { // a request has none
-		stored = manifest
-	}
-	current, path, err := r.api.Read(ctx, stored)
-	if err != nil {
-		return nil, "", err
-	}
-	if current == nil {
-		return nil, "", &client.StatusError{Code: http.StatusNotFound, Message: "someone has deleted it since the plan was made"}
-	}
-	current, err = asStored(current)
-	return current, path, err
-}
-
-// asStored gives a served object the Go types of a stored one.
-func asStored(served map[string]any) (map[string]any, error) {
-	text, err := client.Marshal(served)
-	if err != nil {
-		return nil, err
-	}
-	revision, err := strconv.ParseInt(decide.VersionOf(served), 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("the API server sent an invalid resource version: %w", err)
-	}
-	o, err := object.Decode(text, revision)
-	return o.Fields, err
 }

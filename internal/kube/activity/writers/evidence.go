@@ -18,8 +18,12 @@ type Evidence struct {
 	verdicts   map[string]*Verdict // those that hold for any object, by writer; nil if there is none yet
 	rewritten  map[string]bool     // keys that keep changing without a recorded writer
 	runs       map[string]map[string]run
-	installers map[string]bool // they have deployed a Lease without holding it
+	installers map[string]bool     // they have deployed a Lease without holding it
+	reactions  map[reaction]string // the title of the cause
 }
+
+// reaction is the work of one writer on one object.
+type reaction struct{ key, writer string }
 
 // run counts the latest edits of one key by one writer.
 type run struct {
@@ -29,7 +33,10 @@ type run struct {
 
 // NewEvidence returns evidence that knows only names.
 func NewEvidence() *Evidence {
-	return &Evidence{make(map[string]*Verdict), make(map[string]bool), make(map[string]map[string]run), make(map[string]bool)}
+	return &Evidence{
+		verdicts: make(map[string]*Verdict), rewritten: make(map[string]bool), runs: make(map[string]map[string]run),
+		installers: make(map[string]bool), reactions: make(map[reaction]string),
+	}
 }
 
 func (e *Evidence) known(name string) (Verdict, bool) {
@@ -88,6 +95,9 @@ func (e *Evidence) AddRenewals(title, writer string, count int64) {
 		e.add(Verdict{writer, HoldsLease, title})
 	}
 }
+
+// AddReaction notes that a writer has changed an object because of a change to another, which stays.
+func (e *Evidence) AddReaction(key, writer, cause string) { e.reactions[reaction{key, writer}] = cause }
 
 // AddEdit notes a change to more than the status of an object. writer is empty if none was recorded.
 // The edits of a key must come in order.

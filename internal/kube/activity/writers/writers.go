@@ -10,6 +10,7 @@
 //
 //  1. A known tool counts as a person, even on a node or in an operator's Secret.
 //  2. A controller writes any status, holds a Lease, is named like a controller, or keeps rewriting one object.
+//     Undo also counts a writer that has only reacted to a change which stays.
 //  3. The writer of a node, an owned object, or a custom resource without a tool's marks is doubtful.
 //  4. Any other writer is a pipeline.
 //
@@ -51,6 +52,7 @@ const (
 	WritesStatus // of any object
 	HoldsLease
 	Rewrites // one object, again and again
+	Reacts   // to a change of another object, which stays
 	Owned    // the object belongs to a controller
 	Turnover // Kubernetes replaces the object routinely
 )
@@ -90,7 +92,7 @@ var (
 	// tools write what people have decided, even if they behave like controllers.
 	tools = regexp.MustCompile(`(?i)^(kubectl.*|keelson-.*|helm|oc|k9s|headlamp|mozilla|kapp|tanka|werf|hashicorp|terraform.*|pulumi.*` +
 		`|argocd(-controller|-application-controller|-server)?|flux|(helm|kustomize)-controller|fleetagent|deploy@.*)$`)
-	controllers = regexp.MustCompile(`^(kube-apiserver|kube-scheduler|kubelet|kubelite|k3s|rke2|manager|cainjector|kyverno|keda|cilium-agent)$` +
+	controllers = regexp.MustCompile(`^(kube-apiserver|kube-scheduler|kubelet|kubelite|k3s|rke2|manager|cainjector|kyverno|keda|cilium-agent|[Rr]eloader)$` +
 		`|^(cert-manager|api-priority-and-fairness|k3s-supervisor|rke2-supervisor|csi)\b|\b(controller|operator|autoscaler|provisioner)\b`)
 )
 
@@ -104,6 +106,8 @@ func (e *Evidence) Writer(name string, s *Subject) Verdict {
 		return v
 	case slices.Contains(s.statusWriters, name):
 		return Verdict{name, WritesStatus, s.Title}
+	case e.reactions[reaction{s.Key, name}] != "":
+		return Verdict{name, Reacts, e.reactions[reaction{s.Key, name}]}
 	case s.owned, s.runtime: // an operator may copy the marks of its resource
 		return Verdict{Writer: name, Basis: Unusual}
 	case slices.Contains(s.deployers, name):
@@ -154,6 +158,9 @@ func (e *Evidence) anyPerson(names []string, s *Subject) Verdict {
 
 // editors are the tools in which people type values. A script can use them too.
 var editors = regexp.MustCompile(`(?i)^(kubectl.*|oc|k9s|headlamp|mozilla|argocd-server)$`)
+
+// IsTool reports whether a writer is a known tool of people and pipelines.
+func IsTool(name string) bool { return tools.MatchString(name) }
 
 // IsEditor reports whether people edit objects by hand with a writer.
 func IsEditor(name string) bool { return editors.MatchString(name) }

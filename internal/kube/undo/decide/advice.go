@@ -25,8 +25,7 @@ type Command struct {
 	Objects   []string // empty: the whole namespace
 	Namespace string
 	Include   Reason
-	Unbounded bool  // it takes back a later change, such as an earlier command of the same advice
-	Revision  int64 // if it is not the plan's
+	Unbounded bool // it takes back a later change, such as an earlier command of the same advice
 }
 
 // Advise adds advice, unless it has no command. It merges advice that has the same purpose.

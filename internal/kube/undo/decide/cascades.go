@@ -1,11 +1,11 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/cascade"
-	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 )
@@ -55,12 +55,6 @@ func (c *Change) Vanishing() bool {
 
 // awaited reports whether the object could return once its deletion has finished.
 func (it *item) awaited() bool { return it.Vanishing() && !it.spared() }
-
-// Replaceable reports whether a controller's or a sync's replacement for a deleted object is as good as the step.
-func (s *Step) Replaceable() bool {
-	remade := model.IsOwned(s.Then.Fields) || gitops.SyncOf(s.Then.Fields) != gitops.Sync{}
-	return remade && !s.Vital()
-}
 
 // lasts reports whether what an object owns can serve its successor. What belongs to a pod or a task cannot, except for data.
 func (d *decider) lasts(owner, owned *item) bool {
@@ -119,7 +113,7 @@ func (d *decider) chooseDeleted() map[*item]bool {
 }
 
 func (it *item) mayReturn() bool {
-	return it.Missing() && !it.spared() && it.reasonToLeave(writers.Deleted, nil) != Excluded
+	return it.Missing() && !it.spared() && it.successor == nil && it.reasonToLeave(writers.Deleted, nil) != Excluded
 }
 
 func (c *choice) choose(it *item) {
@@ -175,4 +169,30 @@ func (c *choice) orphaned(it *item) bool {
 		}
 	}
 	return len(it.node.Owners) > 0
+}
+
+// Beginnings returns, for each object that went with another, the revision at which the first deletion of its cascade began.
+func (c *Cluster) Beginnings() map[*Change]int64 {
+	d := &decider{Cluster: c}
+	for _, change := range c.Changes {
+		d.items = append(d.items, &item{Change: *change})
+	}
+	d.findCascades()
+	first := make(map[*cascade.Node]int64)
+	for root := range d.byNode {
+		if root.Began <= 1 { // it stays, or its edits were not read
+			continue
+		}
+		d.account.Walk(root, func(n, _ *cascade.Node) bool {
+			first[n] = min(cmp.Or(first[n], n.Began), root.Began)
+			return true
+		})
+	}
+	all := make(map[*Change]int64)
+	for i, it := range d.items {
+		if began := first[it.node]; began != 0 && began < it.node.Began {
+			all[c.Changes[i]] = began
+		}
+	}
+	return all
 }

@@ -12,7 +12,8 @@ import (
 // findConflict handles the edits that other people have made after the first requested one.
 func (it *item) findConflict() {
 	first := slices.IndexFunc(it.Edits, func(e Edit) bool {
-		return !it.requested(e) && !e.Before.Terminating() && it.reasonToLeave(e.Event, it.writersOf(e)) == ""
+		ofIncident := it.requested(e) || it.reacts(e) || it.repeats(e) || e.Before.Terminating()
+		return !ofIncident && it.reasonToLeave(e.Event, it.writersOf(e)) == ""
 	})
 	if first < 0 || it.keepLater(it.Edits[first:]) {
 		return
@@ -32,7 +33,7 @@ func (it *item) keepLater(later []Edit) bool {
 		return !between.exists() && !it.Now.exists()
 	}
 	from, to := it.view(between.Fields), it.view(it.Now.Fields)
-	if Same(from, to) { // they were undone
+	if nested.Same(from, to) { // they were undone
 		return true
 	}
 	if !it.commutes(between, it.Now) {
@@ -49,7 +50,7 @@ func (it *item) commutes(between, later State) bool {
 		return false
 	}
 	then, from, to := it.view(it.Then.Fields), it.view(between.Fields), it.view(later.Fields)
-	return Same(merge(then, from, to), merge(to, from, then))
+	return nested.Same(merge(then, from, to), merge(to, from, then))
 }
 
 // managersWith returns the earlier managedFields, with the current entries of those who have made the later edits.

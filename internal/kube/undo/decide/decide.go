@@ -138,7 +138,7 @@ func (d *decider) planRevert(it *item) {
 		d.leave(k.reason, it, "keeps "+k.fields)
 	}
 	switch claim := d.gainedClaim(it); {
-	case Same(r.target, it.Now.Fields):
+	case nested.Same(r.target, it.Now.Fields):
 		if it.managersChanged(len(r.kept) == 0 && it.obstacle == "") {
 			d.add(Revert, it, r.target)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
@@ -22,7 +23,7 @@ type Cluster struct {
 	Graph    Graph
 
 	// Live has the current namespaces, autoscalers and admission settings. Where they matter, it also has
-	// syncs and their controllers, definitions and Helm's records.
+	// syncs and their controllers, definitions, Helm's records, and the Secrets that are generated for changed objects.
 	Live    []*Live
 	Waiting []*Live // on their PendingFinalizers; only if that can matter
 	// Rights has the roles and bindings of both moments, if any object waits on finalizers.
@@ -103,6 +104,8 @@ type Change struct {
 	Named     bool   // the user has selected it by its name
 	Routine   bool   // see IsRoutine
 	Edits     []Edit // may be left out unless it Differs
+
+	Reactors []string // unknown programs that have only reacted to a change which goes back
 }
 
 // Edit is a creation, a step of a deletion, or consecutive changes by the same writers to more than the status.
@@ -150,7 +153,7 @@ func (c *Change) Differs() bool {
 	if c.Then.Fields == nil || c.Now.Fields == nil || c.Now.Terminating() {
 		return true
 	}
-	return !Same(c.view(c.Then.Fields), c.view(c.Now.Fields))
+	return !nested.Same(c.view(c.Then.Fields), c.view(c.Now.Fields))
 }
 
 // Replaced reports whether the object was deleted and created again.

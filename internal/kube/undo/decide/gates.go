@@ -40,11 +40,13 @@ func (s *Step) Phase() Phase {
 		return retaining
 	case s.Resource.Group == AdmissionGroup:
 		return admitting
+	case s.follows != nil:
+		return s.follows.Phase()
 	case len(s.After) > 0:
 		return reverting
 	case s.Action == Delete && s.holdsData():
 		return destroying
-	case s.unblocks, s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
+	case s.Is("HorizontalPodAutoscaler"), len(refusalSigns(&s.Object, s.Now.Fields)) > 0:
 		return unblocking
 	case s.Action == Delete && s.Is("Service", "Ingress"): // it may hold the port or host of its predecessor
 		return unblocking
@@ -116,6 +118,12 @@ func refusalSigns(o *Object, fields map[string]any) (signs []string) {
 // order sorts the steps, and marks those that open a gate.
 func (d *decider) order() {
 	slices.SortStableFunc(d.plan.Steps, func(a, b *Step) int { return cmp.Compare(a.Phase(), b.Phase()) })
+	for _, s := range slices.Clone(d.plan.Steps) {
+		if s.follows != nil { // until both are back, the controller works on a new key
+			d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(other *Step) bool { return other == s })
+			d.plan.Steps = slices.Insert(d.plan.Steps, slices.Index(d.plan.Steps, s.follows)+1, s)
+		}
+	}
 	settings := make(map[string]map[string]any) // as they will be, by key
 	for _, o := range d.Live {
 		if o.Resource.Group == AdmissionGroup {

@@ -1,7 +1,9 @@
 package decide
 
 import (
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
@@ -33,6 +35,7 @@ type node struct {
 	spared     bool   // the user has excluded or protected it
 	turnover   bool   // only set for a dependent
 	volume     string // of a claim
+	entries    string // of a Secret; see entriesOf
 	replicas   int64  // of a StatefulSet that can be scaled to zero and back without a loss
 
 	readable   bool
@@ -73,6 +76,8 @@ func (g *Graph) AddDistant(o *Live) {
 	}
 	g.link(n, o)
 	switch o.Resource.Kind {
+	case "Secret":
+		n.entries = entriesOf(o.Fields)
 	case "PersistentVolumeClaim":
 		n.volume = model.VolumeOf(o.Fields)
 	case "StatefulSet":
@@ -85,6 +90,11 @@ func (g *Graph) AddDistant(o *Live) {
 			g.mounts[claim] = append(g.mounts[claim], n)
 		}
 	}
+}
+
+// entriesOf names the entries of a Secret.
+func entriesOf(secret map[string]any) string {
+	return strings.Join(slices.Sorted(maps.Keys(nested.Map(secret, "data"))), " ")
 }
 
 func (g *Graph) podsOf(claim *Object) []*node {

@@ -26,7 +26,7 @@ func (it *item) keepRescue() {
 		if !e.IsLater(until) || !goesBack(e) || it.onlySuspends(e) {
 			continue
 		}
-		repeats := slices.ContainsFunc(e.By, writers.IsOwn) || it.reapplies(e)
+		repeats := e.isOwn() || it.reacts(e) || it.reapplies(e)
 		switch {
 		case bystander:
 			it.skip = Later
@@ -48,7 +48,7 @@ func (it *item) reapplies(e Edit) bool {
 		return false
 	}
 	return slices.ContainsFunc(it.Edits, func(bad Edit) bool {
-		return !bad.IsLater(it.request.Until) && bad.After.Fields != nil && Same(it.view(bad.After.Fields), it.view(e.After.Fields))
+		return !bad.IsLater(it.request.Until) && bad.After.Fields != nil && nested.Same(it.view(bad.After.Fields), it.view(e.After.Fields))
 	})
 }
 
@@ -61,5 +61,5 @@ func (it *item) onlySuspends(e Edit) bool {
 	for _, path := range gitops.Suspensions(it.resourceName(), e.After.Fields) {
 		r.take(e.Before.Fields, path...)
 	}
-	return Same(r.target, it.view(e.Before.Fields))
+	return nested.Same(r.target, it.view(e.Before.Fields))
 }

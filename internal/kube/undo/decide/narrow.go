@@ -54,7 +54,7 @@ func differing(a, b any, at Path) (paths []Path) {
 		}
 	}
 	for _, step := range steps {
-		if !Same(Path{step}.in(a), Path{step}.in(b)) {
+		if !nested.Same(Path{step}.in(a), Path{step}.in(b)) {
 			paths = append(paths, append(slices.Clip(at), step))
 		}
 	}

@@ -86,8 +86,9 @@ func removedBy(e Edit) (all holders) {
 	return all
 }
 
-// Unchanged reports whether an object differs from the expected one only in fields that undo leaves alone.
-func (it *item) Unchanged(expected, current map[string]any) bool {
+// Unchanged reports whether the current object differs from that of the plan only in fields that undo leaves alone.
+func (it *item) Unchanged(current map[string]any) bool {
+	expected := it.Now.Fields
 	if model.UID(current) != model.UID(expected) {
 		return false
 	}
@@ -95,7 +96,7 @@ func (it *item) Unchanged(expected, current map[string]any) bool {
 		return true
 	}
 	o := ownership{before: it.holders(writerReasons, expected), after: it.holders(writerReasons, current)}
-	return Same(o.revert(it.view(expected), it.view(current)), it.view(current))
+	return nested.Same(o.revert(it.view(expected), it.view(current)), it.view(current))
 }
 
 // VersionOf returns the resource version of an object.
@@ -149,7 +150,7 @@ func (o ownership) revert(then, now any) any {
 	switch {
 	case len(both) == 0 && o.byDefault:
 		return now
-	case !both.anyStays(), Same(then, now):
+	case !both.anyStays(), nested.Same(then, now):
 		return then
 	case mapOrNil(then) && mapOrNil(now) && both.keys(model.IsFieldKey) != nil:
 		return eachField(now, then, func(name string) any {

@@ -5,8 +5,8 @@
 //  1. Apply the user's choice of objects and writers (select.go), and keep the later work of others (conflict.go, later.go).
 //  2. Decide on each object that exists (decide.go). A reverted one (revert.go) keeps the fields of
 //     controllers (ownership.go), those that protect data (data.go, secrets.go), and a suspended sync (sync.go).
+//     It does not keep their reactions to an earlier run (reactions.go), and gets its generated key back (keys.go).
 //  3. Choose the deleted objects that return (cascades.go, recreate.go), but no operator that would finish a deletion (finalizers.go).
-//     Remove the requests that would make a controller replace a restored key (secrets.go).
 //  4. Retain the volumes (volumes.go) of the claims that a controller could delete in reaction (reach.go, pruning.go).
 //  5. Order the steps, with those first that admission depends on (gates.go).
 //  6. Say what the user can do about the rest (advice.go, claims.go).
@@ -94,9 +94,9 @@ type Step struct {
 	First  bool     // admission of other steps may depend on it
 	Needs  []*Step  // they retain the volumes that it endangers
 	After  []string // the titles of the Secrets and claims that must be back first
+	Keeps  *Live    // a Secret whose key its controller would replace in reaction
 
-	Orphans  bool // its deletion leaves the dependents
-	unblocks bool // its object would make a controller override another step
+	Orphans bool // its deletion leaves the dependents
 }
 
 // Cause says what has happened to an object.
@@ -182,20 +182,26 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	d.findAdopted()
 	d.findAutoscalers()
 	d.holdOperators()
-	for _, it := range d.items {
-		if it.Selected && it.Now.exists() {
-			d.decide(it)
-		}
-	}
+	d.decideAll(func(it *item) bool { return !it.Issued() })
+	d.followOutputs()
+	d.decideAll((*item).Issued)
 	d.keepDependencies()
 	d.planRecreation()
-	d.dropRequests()
+	d.noteKeys()
 	d.retainVolumes()
 	d.order()
 	d.warnOfReleases()
 	d.advise()
 	d.offerSecrets()
 	return &d.plan, nil
+}
+
+func (d *decider) decideAll(due func(*item) bool) {
+	for _, it := range d.items {
+		if it.Selected && it.Now.exists() && due(it) {
+			d.decide(it)
+		}
+	}
 }
 
 func (d *decider) add(action Action, it *item, target map[string]any, notes ...string) {

@@ -1,15 +1,18 @@
 package decide
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/model"
+	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
 // planRecreation handles the deleted objects.
 func (d *decider) planRecreation() {
 	d.findCascades()
+	d.findSuccessors()
 	chosen := d.chooseDeleted()
 	for _, it := range d.items {
 		switch {
@@ -18,6 +21,8 @@ func (d *decider) planRecreation() {
 			delete(chosen, it) // no step waits for it
 		case chosen[it]:
 			d.recreate(it)
+		case it.successor != nil && (it.wanted() || len(it.remadeBy) > 0):
+			d.leave(Controlled, it, "its controller has replaced it with "+it.successor.Title)
 		case !it.Selected && len(it.remadeBy) > 0:
 			d.leaveLost(it)
 		case !it.Selected, it.Routine, it.Now.exists(), !it.Then.exists():
@@ -94,6 +99,22 @@ func (c *Change) deletion() Edit {
 	return Edit{}
 }
 
+// DeletedUntouched reports whether nobody has written the earlier object before its deletion.
+func (c *Change) DeletedUntouched() bool {
+	last := c.deletion().Before
+	return !last.exists() || bytes.Equal(last.Value, c.Then.Value)
+}
+
+// EndAt drops the edits from a revision up to the deletion, which then starts from the version that the object had before them.
+func (c *Change) EndAt(revision int64, intact State) {
+	end := c.deletion().Revision
+	c.Edits = slices.DeleteFunc(c.Edits, func(e Edit) bool { return e.Revision >= revision && e.Revision < end })
+	if intact.Err != nil { // it was thinned out
+		intact = c.Then
+	}
+	c.Edits[slices.IndexFunc(c.Edits, func(e Edit) bool { return e.Revision == end })].Before = intact
+}
+
 // last returns the earlier object as it was just before its deletion, as far as that is known.
 func (c *Change) last() State {
 	if last := c.deletion().Before; last.Err == nil && last.Fields["apiVersion"] == c.Then.Fields["apiVersion"] {
@@ -111,7 +132,7 @@ func (it *item) restored() map[string]any {
 	}
 	it.hasData = it.holdsData()
 	target := it.revert(last).target
-	if !it.custom() && Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
+	if !it.custom() && nested.Same(it.view(target), it.view(it.Then.Fields)) { // a custom resource returns with its status
 		return nil
 	}
 	model.SetEntries(target, it.Managers(last))

@@ -6,15 +6,13 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 )
 
-// How long after an edit a deletion can be a reaction to it.
-const (
-	ownerReaction = time.Minute
-	syncReaction  = 30 * time.Minute // for dependencies and retries, in addition to the intervals
-)
+// syncReaction is how long a sync may take for dependencies and retries, in addition to its intervals.
+const syncReaction = 30 * time.Minute
 
 // orders returns the part of a version from which a controller decides which Secrets and claims exist.
 func (o *Object) orders(fields map[string]any) map[string]any {
@@ -29,7 +27,9 @@ func (o *Object) orders(fields map[string]any) map[string]any {
 	return part
 }
 
-func (o *Object) ordersDiffer(a, b map[string]any) bool { return !Same(o.orders(a), o.orders(b)) }
+func (o *Object) ordersDiffer(a, b map[string]any) bool {
+	return !nested.Same(o.orders(a), o.orders(b))
+}
 
 // remakes reports whether an object is reverted to before the edit that has made a controller delete another.
 func (d *decider) remakes(it, deleted *item) bool {
@@ -69,7 +69,7 @@ func (it *item) provoked(deletion Edit, chain []*item) bool {
 // reactsWithin reports whether the controllers of a chain can take so long to act on an edit. A suspended sync waits for a person.
 func (it *item) reactsWithin(delay time.Duration, e Edit, chain []*item) bool {
 	if !it.IsSync() && it.Resource.Group != gitops.FluxSources && !it.kind().Settings {
-		return delay <= ownerReaction
+		return delay <= apply.Reaction
 	}
 	limit, suspended := syncReaction, len(gitops.Suspensions(it.resourceName(), e.After.Fields)) > 0
 	for _, link := range chain {

@@ -25,13 +25,13 @@ type kept struct {
 	fields string
 }
 
-// Reverted returns what to write in place of the current object, which a controller may have changed since the plan was made.
+// Reverted returns the target for the current object as the API server serves it.
 func (it *item) Reverted(current map[string]any) map[string]any { return it.revert(current).target }
 
 func (it *item) revert(now map[string]any) *reversion {
 	from, to := it.view(now), it.view(it.Then.Fields)
 	r := &reversion{now: now, target: nested.Map(merge(now, from, to))}
-	if !Same(from, to) {
+	if !nested.Same(from, to) {
 		it.keepWritersFields(r, from, to)
 	}
 	r.target = nested.Clone(r.target)
@@ -67,6 +67,9 @@ func (it *item) keepWritersFields(r *reversion, from, to map[string]any) {
 		case it.scaling == byAutoscaler && nested.Get[int64](r.now, "spec", "replicas") != 0: // at zero, an autoscaler is off
 			r.take(r.now, "spec", "replicas")
 		}
+		if reason != Excluded {
+			it.retake(r, to)
+		}
 		if paths := ChangedPaths(before, r.target); paths != "" {
 			r.kept = append(r.kept, kept{reason, paths})
 		}
@@ -76,7 +79,7 @@ func (it *item) keepWritersFields(r *reversion, from, to map[string]any) {
 // take gives the target the value that another version has in a field, and reports whether that changed it.
 func (r *reversion) take(from map[string]any, path ...string) bool {
 	value := Path(path).in(from)
-	if Same(value, Path(path).in(r.target)) {
+	if nested.Same(value, Path(path).in(r.target)) {
 		return false
 	}
 	r.target = nested.Map(Path(path).replace(r.target, value))
@@ -123,7 +126,7 @@ func (c *Change) view(fields map[string]any) map[string]any {
 		r.take(nil, path...)
 		made = r.target
 	}
-	if c.Is("Service") && (!c.Replaced() || Same(c.Now.Fields["spec"], c.Then.Fields["spec"])) { // it gets its allocated ports back
+	if c.Is("Service") && (!c.Replaced() || nested.Same(c.Now.Fields["spec"], c.Then.Fields["spec"])) { // it gets its allocated ports back
 		made["spec"] = fields["spec"]
 	}
 	return made
@@ -132,22 +135,6 @@ func (c *Change) view(fields map[string]any) map[string]any {
 // Deviation names the fields in which the API server has stored something else than it was sent.
 func (c *Change) Deviation(sent, stored map[string]any) string {
 	return ChangedPaths(c.view(sent), c.view(stored))
-}
-
-// Relapse names the fields that a revert has changed from before to written, and that have since changed again.
-func (c *Change) Relapse(before, written, current map[string]any) string {
-	before, written, current = c.view(before), c.view(written), c.view(current)
-	var paths []string
-	for _, lost := range change.Compare(current, nested.Map(merge(current, before, written))) {
-		// That merge replaces whole lists, in which a controller may have changed other items.
-		overlaps := func(f change.Field) bool {
-			return strings.HasPrefix(f.Path, lost.Path) || strings.HasPrefix(lost.Path, f.Path)
-		}
-		if !Same(lost.Before, lost.After) && slices.ContainsFunc(change.Compare(before, written), overlaps) {
-			paths = append(paths, lost.Path)
-		}
-	}
-	return strings.Join(paths, ", ")
 }
 
 // certificate matches the start of a certificate in PEM, plain or in base64.
@@ -162,7 +149,7 @@ func credentialNotes(now, target map[string]any) []string {
 		}
 	}
 	for name, value := range nested.Map(target, "data") {
-		if secret && !Same(value, nested.Map(now, "data")[name]) {
+		if secret && !nested.Same(value, nested.Map(now, "data")[name]) {
 			return []string{"brings back earlier credentials, which may have been rotated or revoked"}
 		}
 	}

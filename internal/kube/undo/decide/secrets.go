@@ -43,7 +43,7 @@ func (it *item) findGenerators() {
 // setsValues reports whether an edit may have added or replaced a value.
 func setsValues(e Edit) bool {
 	for name, value := range nested.Map(e.After.Fields, "data") {
-		if !Same(value, nested.Map(e.Before.Fields, "data")[name]) {
+		if !nested.Same(value, nested.Map(e.Before.Fields, "data")[name]) {
 			return true
 		}
 	}
@@ -129,35 +129,6 @@ func (d *decider) undoSecret(secret *Object, include Reason) Command {
 		return it.Key == secret.Key && slices.ContainsFunc(it.Edits, stays)
 	})
 	return c
-}
-
-// dropRequests deletes the requests for newer keys than those that return. Their controller would issue yet another key at once.
-func (d *decider) dropRequests() {
-	for _, s := range slices.Clone(d.plan.Steps) {
-		resource, target := gitops.RequestsFor(s.Then.Fields), s.Target
-		if !s.Is("Secret") || resource == "" || s.Action != Revert && s.Action != Recreate {
-			continue
-		}
-		if target == nil {
-			target = s.Then.Fields
-		}
-		for _, it := range d.items {
-			newer := it.resourceName() == resource && it.Namespace == s.Namespace && !it.going() && it.Now.Created > s.Then.Revision
-			if c := gitops.ControllerOf(resource); newer && c.Rejects(it.Now.Fields, target, s.Now.Fields) {
-				d.dropRequest(it, s, c.Name)
-			}
-		}
-	}
-}
-
-// dropRequest adds the only step on a request: others leave it, as the routine work of a controller.
-func (d *decider) dropRequest(request *item, secret *Step, controller string) {
-	if request.spared() {
-		secret.Notes = append(secret.Notes, "will not last: "+controller+" issues a new key as long as "+request.Title+" exists")
-		return
-	}
-	d.add(Delete, request, nil, "otherwise "+controller+" replaces the key in "+secret.Title+" again")
-	request.step.Cause.By, request.step.unblocks = writers.Managers(request.Now.Fields), true
 }
 
 // mayBeGenerated judges a Secret without its history.

@@ -39,6 +39,9 @@ type item struct {
 	node     *cascade.Node // nil if there was no earlier object
 	remadeBy []*item       // if it is irreplaceable: those whose steps would have a controller replace it
 
+	successor *node // with which its controller has replaced it
+	follows   *Step // the revert of the object for which its controller generates it
+
 	followed bool // its deletion was part of that of another object that returns
 
 	generators []string // see findGenerators
@@ -67,8 +70,18 @@ func (d *decider) newItem(c *Change) *item {
 		it.Then = State{}
 	}
 	it.keepRescue()
+	if it.Named && it.Is("Secret") && it.Replaced() && !it.Missing() {
+		it.overrideControllers()
+	}
 	it.findGenerators()
 	return it
+}
+
+// overrideControllers takes back the work of controllers on this one object.
+func (it *item) overrideControllers() {
+	request := *it.request
+	request.Include = append(slices.Clip(request.Include), Controlled)
+	it.request, it.generators = &request, nil
 }
 
 // excludesWhole reports whether an excluded edit keeps its whole object, because no field manager says which fields it has set.
@@ -101,6 +114,12 @@ func protection(versions ...map[string]any) (protected, set bool) {
 	return false, false
 }
 
+// IsProtected reports whether an object has ProtectAnnotation.
+func IsProtected(fields map[string]any) bool {
+	protected, _ := protection(fields)
+	return protected
+}
+
 func (d *decider) protected(c *Change) bool {
 	if protected, set := protection(c.Now.Fields, c.last().Fields, c.Then.Fields); set {
 		return protected
@@ -125,7 +144,7 @@ func (d *decider) findProtectedNamespaces() {
 func Untouched(fields map[string]any, since time.Time) bool {
 	// Keys are rotated with kubectl replace, which rewrites this annotation.
 	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + apply.LastApplied}.replace(nil, map[string]any{}))
-	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), func(entry any) bool { return Same(model.FieldSet(entry), record) })
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), func(entry any) bool { return nested.Same(model.FieldSet(entry), record) })
 	last := change.Last(model.OnlyEntries(entries)).At
 	return !last.IsZero() && !last.After(since)
 }
@@ -188,19 +207,6 @@ func (it *item) writersOf(e Edit) []string {
 		return []string{"helm"}
 	}
 	return e.By
-}
-
-// creators returns the writers of the current object's creation, if they say who is in charge of it.
-func (it *item) creators() (by []string) {
-	for _, e := range it.Edits {
-		if e.Event == writers.Created {
-			by = e.By
-		}
-	}
-	if slices.Contains(by, apply.FieldManager) { // it restores the objects of controllers too
-		return nil
-	}
-	return by
 }
 
 // writerReasons are the results of reasonToLeave.

@@ -44,7 +44,7 @@ func (d *decider) adviseOnSyncs() {
 
 // undoesSync reports whether a step may lead away from the repository. That of a manual change leads back to it.
 func (s *Step) undoesSync() bool {
-	if s.Action == Revert && Same(s.Target, s.Now.Fields) {
+	if s.Action == Revert && nested.Same(s.Target, s.Now.Fields) {
 		return false
 	}
 	return slices.ContainsFunc(s.Edits, func(e Edit) bool {
@@ -125,7 +125,7 @@ func (d *decider) goesBackToo(link gitops.Link, chain []*Live) bool {
 		generates := len(chain) > 1 && s.Key == chain[1].Key && s.resourceName() == gitops.ApplicationSets
 		supplies := s.Resource.Group == gitops.FluxSources && s.Name == gitops.SourceOf(chain[0].Fields).Name
 		drives := s.Key == chain[0].Key || generates || supplies
-		return drives && !Same(gitops.Inputs(s.Now.Fields), gitops.Inputs(s.Target))
+		return drives && !nested.Same(gitops.Inputs(s.Now.Fields), gitops.Inputs(s.Target))
 	})
 }
 

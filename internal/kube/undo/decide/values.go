@@ -3,7 +3,6 @@ package decide
 import (
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,7 +53,7 @@ func sameName(a, b any) bool { return nested.String(a, "name") == nested.String(
 
 // merge returns base with the changes that lead from one value to another. It shares parts with its arguments.
 func merge(base, from, to any) any {
-	if Same(from, to) {
+	if nested.Same(from, to) {
 		return base
 	}
 	if nested.Map(base) == nil || !mapOrNil(from) || !mapOrNil(to) {
@@ -90,34 +89,12 @@ func eachField(other, model any, value func(name string) any) any {
 	return fields
 }
 
-// Same compares values. A null equals an absent field, since releases of Kubernetes differ in which they send.
-func Same(a, b any) bool {
-	x, y := nested.Map(a), nested.Map(b)
-	if x != nil && y != nil {
-		for name, value := range x {
-			if !Same(value, y[name]) {
-				return false
-			}
-		}
-		for name, value := range y {
-			if value != nil && x[name] == nil {
-				return false
-			}
-		}
-		return true
-	}
-	if nested.List(a) != nil && nested.List(b) != nil {
-		return slices.EqualFunc(nested.List(a), nested.List(b), Same)
-	}
-	return reflect.DeepEqual(a, b)
-}
-
 // ChangedPaths names the first few fields in which two objects differ.
 func ChangedPaths(a, b map[string]any) string {
 	const most = 3
 	var paths []string
 	for _, f := range change.Compare(a, b) {
-		if !Same(f.Before, f.After) {
+		if !nested.Same(f.Before, f.After) {
 			paths = append(paths, f.Path)
 		}
 	}

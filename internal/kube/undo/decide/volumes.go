@@ -29,7 +29,7 @@ func (d *decider) provokes(action Action, it *item, target map[string]any) bool 
 	case d.includes(Data):
 		return false
 	case action == Revert:
-		return !Same(target, it.Now.Fields)
+		return !nested.Same(target, it.Now.Fields)
 	case action == Recreate:
 		return it.custom()
 	}
@@ -191,7 +191,7 @@ func lostMarks(now, target map[string]any) (paths []Path) {
 	routine := []string{apply.LastApplied, "helm.sh/chart", "app.kubernetes.io/version"}
 	for _, place := range []string{"annotations", "labels"} {
 		for _, name := range slices.Sorted(maps.Keys(nested.Map(now, "metadata", place))) {
-			if path := (Path{"metadata", place, name}); !Same(path.in(now), path.in(target)) && !slices.Contains(routine, name) {
+			if path := (Path{"metadata", place, name}); !nested.Same(path.in(now), path.in(target)) && !slices.Contains(routine, name) {
 				paths = append(paths, path)
 			}
 		}

@@ -54,7 +54,7 @@ statefulset() {
 
 # webhook RESOURCE CLIENT-CONFIG guards a resource in this namespace.
 webhook() {
-	put helm "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, metadata: {name: $NS}, webhooks: [{
+	put helm "{apiVersion: admissionregistration.k8s.io/v1, kind: ${KIND:-Validating}WebhookConfiguration, metadata: {name: $NS}, webhooks: [{
 		name: check.$NS.test, admissionReviewVersions: [v1], sideEffects: None, timeoutSeconds: 30, clientConfig: $2,
 		namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: $NS}},
 		rules: [{operations: [CREATE, UPDATE], apiGroups: ['*'], apiVersions: ['*'], resources: [$1]}]}]}"
