@@ -96,7 +96,8 @@ func (i incident) appliesAgain() {
 		"settings -n once: changed back by warden: data.mode; applied again", "login -n once: changed by db-operator: data.password",
 		"extra -n once: created again by warden", "service/web -n once: changed by db-operator: spec.selector"))
 	i.run(undo, "Nothing to undo")
-	i.run("k delete secret/login; sed 's/app: web/app: web, v: b/' $DATA/shop/app.yaml | k diff --server-side -f - || [ $? = 1 ]", "~conflict")
+	// Another manager would cause a conflict.
+	i.run("sed '/NodePort/s/app: web/app: next/; s/mode: live/mode: next/' $DATA/shop/app.yaml | k apply --server-side -f -")
 }
 
 // givesUp meets a controller that insists, and a deletion. Once the controller has stopped, the same command finishes the undo.

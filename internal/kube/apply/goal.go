@@ -146,9 +146,10 @@ func (r *API) Put(ctx context.Context, path string, target map[string]any) (map[
 	return AsStored(stored)
 }
 
-// Finish follows a write of Next's result. From here on, the goal is what the API server has stored of it.
+// Finish follows a write of Next's result. From here on, the goal is what the API server has stored of it. It hands the fields
+// back to their managers: server-side apply would conflict with the run's own, and could not remove them.
 func (g *Goal) Finish(ctx context.Context, api *API, written map[string]any) error {
-	earlier := model.Entries(g.last)
+	earlier := slices.DeleteFunc(slices.Clone(model.Entries(g.last)), model.OfStatus)
 	g.want, g.last = written, nested.Clone(written)
 	if err := g.Protect(ctx, api); err != nil {
 		return err
@@ -157,13 +158,14 @@ func (g *Goal) Finish(ctx context.Context, api *API, written map[string]any) err
 		if current == nil { // Converge reports it
 			return nil
 		}
-		entries := slices.DeleteFunc(slices.Clone(model.Entries(current)), func(entry any) bool { return model.Manager(entry) == api.manager })
-		entries = withEntries(entries, slices.DeleteFunc(slices.Clone(earlier), model.OfStatus))
+		own := func(entry any) bool { return model.Manager(entry) == api.manager }
+		entries := append(without(slices.DeleteFunc(slices.Clone(model.Entries(current)), own), earlier), earlier...)
 		if g.Managers != nil {
 			entries = g.Managers(current)
 		}
-		model.SetEntries(g.last, entries)
-		if entries = withEntries(entries, entriesSince(written, current)); len(entries) == 0 {
+		later := entriesSince(written, current) // they must still show who has written since
+		model.SetEntries(g.last, without(entries, later))
+		if entries = append(without(entries, later), later...); len(entries) == 0 {
 			entries = []any{map[string]any{}} // an empty list would leave them unchanged
 		}
 		model.SetEntries(current, entries)
@@ -172,9 +174,9 @@ func (g *Goal) Finish(ctx context.Context, api *API, written map[string]any) err
 	})
 }
 
-// withEntries returns entries of managedFields, with others in place of their namesakes.
-func withEntries(entries, others []any) []any {
-	return append(slices.DeleteFunc(slices.Clone(entries), func(entry any) bool { return idOf(entry).in(others) >= 0 }), others...)
+// without returns entries of managedFields, except the namesakes of others.
+func without(entries, others []any) []any {
+	return slices.DeleteFunc(slices.Clone(entries), func(entry any) bool { return idOf(entry).in(others) >= 0 })
 }
 
 // entriesSince returns the entries of the managers that have written between two versions. One that has only lost fields has not.

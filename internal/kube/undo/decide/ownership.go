@@ -204,8 +204,7 @@ func (it *item) keepsEntry(entry any) bool {
 	return model.OfStatus(entry) || it.reasonForEntry(entry) != ""
 }
 
-// Managers returns the managedFields of a reverted object. If undo kept the fields that it has
-// written, server-side apply would conflict with it, and could not remove them.
+// Managers returns the managedFields of a reverted object: the earlier ones, and the current ones of the writers whose changes stay.
 func (it *item) Managers(current map[string]any) []any {
 	entries := slices.DeleteFunc(slices.Clone(model.Entries(it.Then.Fields)), it.keepsEntry)
 	for _, entry := range model.Entries(current) {

@@ -31,7 +31,8 @@ func (o *Object) ordersDiffer(a, b map[string]any) bool {
 	return !nested.Same(o.orders(a), o.orders(b))
 }
 
-// remakes reports whether an object is reverted to before the edit that has made a controller delete another.
+// remakes reports whether an object is reverted to before the edit that has made a controller delete another. A deletion that the
+// audit log shows to be a person's is no reaction.
 func (d *decider) remakes(it, deleted *item) bool {
 	switch {
 	case it.step == nil, it.step.Action != Revert, len(it.Edits) == 0, it.Edits[0].Revision > deleted.node.Ended:
