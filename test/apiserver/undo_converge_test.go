@@ -80,6 +80,7 @@ func (i incident) yieldsToPeople() {
 		"configmap/settings -n people: changed by kubectl-edit: data.mode",
 		"deployment.apps/web -n people: changed by ci: spec.template.spec.containers[web].image",
 		"service/web -n people: changed back by kubectl-label: metadata.labels.team",
+		"configmap/extra -n people: changed by kubectl-label: metadata.labels",
 		"secret/password -n people: changed by kubectl-create: data.password")
 	i.run("is cm/settings data.mode fixed; is deploy/web .image fixed; is svc/web metadata.labels.team bad")
 	i.run("is secret/password data ''; k get cm/extra cm/second")

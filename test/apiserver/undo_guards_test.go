@@ -74,6 +74,8 @@ func (i incident) respectsAutoscaler() {
 	i.await(scaled + "4")
 	undo := i.undo()
 	i.run("k scale deploy/web --replicas=0 && " + undo + " && " + scaled + "4")
+	scalesUp, _ := i.after("web", 1, "edit pod-autoscaler deploy/web 'spec: {replicas: 5}'")
+	i.run("k scale deploy/web --replicas=0 && "+undo+scalesUp+" && "+scaled+"5", "~applied again")
 	i.run("k scale deploy/web --replicas=5 && k set image deploy/web web=bad && "+undo+" && "+scaled+"5", "keeps spec.replicas", "reverted")
 	i.wantState(before, i.run(withoutAutoscaler))
 }

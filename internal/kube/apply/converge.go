@@ -93,7 +93,7 @@ func (g *Goal) observe(ctx context.Context, api *API, current map[string]any) (*
 	if d := g.compare(current); d != nil || current == nil || !g.hasKey() {
 		return d, nil
 	}
-	threats, err := api.threats(ctx, g.want)
+	threats, err := api.threats(ctx, g.want, afterWrite)
 	if len(threats) == 0 {
 		return nil, err
 	}

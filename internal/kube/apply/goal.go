@@ -23,6 +23,7 @@ type Goal struct {
 	Title, Path string
 	Type        object.Resource
 	Optional    bool // the object is newer than the state to return to, so it may be deleted
+	Autoscaled  bool // any number of replicas but zero will do
 
 	Evidence *writers.Evidence // nil if only the names of writers are known
 	Reactors []string          // unknown programs that are expected to react to the run's other writes
@@ -72,7 +73,8 @@ func (o *Object) Goal() *Goal {
 	g.covers = func(f change.Field) bool { return f.After != nil && Restores(o.Stored, f) }
 	if made, err := AsStored(o.made); o.created && err == nil { // it has what admission has changed
 		g.want, g.last = made, nested.Clone(made)
-		model.SetEntries(g.last, model.Entries(o.current))
+		later := slices.DeleteFunc(entriesSince(o.Stored, o.current), func(entry any) bool { return model.Manager(entry) == FieldManager })
+		model.SetEntries(g.last, without(model.Entries(o.current), later))
 	}
 	return g
 }
@@ -110,7 +112,10 @@ func Reacted(fields map[string]any) bool {
 
 // open returns the fields of the goal that an object lacks.
 func (g *Goal) open(current map[string]any) []change.Field {
-	return slices.DeleteFunc(change.Leaves(current, g.want), func(f change.Field) bool { return !g.covers(f) })
+	return slices.DeleteFunc(change.Leaves(current, g.want), func(f change.Field) bool {
+		scaled := g.Autoscaled && f.Under("spec", "replicas") && f.Before != int64(0)
+		return scaled || !g.covers(f)
+	})
 }
 
 // Next returns what to write in place of the current object. It fails with a Difference if that would overwrite a person's change.

@@ -21,20 +21,26 @@ const propagation = 200 * time.Millisecond
 // threat is what makes an issuer replace the key in a Secret: its object's condition, or a request that was answered with another key.
 type threat struct {
 	Difference
-	request bool
 	removal string // for a report
 	remove  func() error
 }
 
+// stage says whether a Secret already has the key that is protected.
+type stage bool
+
+const beforeWrite, afterWrite stage = false, true
+
 // threats returns those to a version of a Secret, the requests first. It sees none if the user may not read the issuer's objects.
-func (r *API) threats(ctx context.Context, secret map[string]any) (all []threat, err error) {
+// Before the write, the issuer would only set the condition again. After it, an outdated request shows in the condition.
+func (r *API) threats(ctx context.Context, secret map[string]any, when stage) (all []threat, err error) {
 	issuer, name := gitops.IssuerOf(secret)
 	if issuer == nil {
 		return nil, nil
 	}
 	namespace := nested.String(secret, "metadata", "namespace")
 	owners, owner, err := r.peek(ctx, issuer.APIVersion, issuer.Kind, namespace, name)
-	if owner == nil {
+	pending, scheduled := issuer.Pending(owner)
+	if owner == nil || when == afterWrite && !pending {
 		return nil, err
 	}
 	requests, list, err := r.peek(ctx, issuer.APIVersion, issuer.RequestKind, namespace, "")
@@ -49,25 +55,24 @@ func (r *API) threats(ctx context.Context, secret map[string]any) (all []threat,
 		request, name := nested.Map(item), nested.String(item, "metadata", "name")
 		if title := titleOf(request, name); issuer.Outdates(request, owner, secret) && !deleting(request) {
 			all = append(all, threat{
-				Difference: Difference{issuer.Name + replaces + title + " exists", spared(requests, request)},
-				request:    true, removal: title + " deleted",
-				remove: func() error { return r.Delete(ctx, requests.path(namespace, name), request, false) },
+				Difference{issuer.Name + replaces + title + " exists", spared(requests, request)}, title + " deleted",
+				func() error { return r.Delete(ctx, requests.path(namespace, name), request, false) },
 			})
 		}
 	}
-	if pending, scheduled := issuer.Pending(owner); pending {
-		title := titleOf(owner, name)
-		owner["status"] = issuer.Idle(owner)
-		all = append(all, threat{
-			Difference: Difference{issuer.Name + replaces + title + " is " + issuer.Condition, scheduled || spared(owners, owner)},
-			removal:    "the condition " + issuer.Condition + " of " + title + " removed",
-			remove: func() error {
-				_, err := r.Write(ctx, http.MethodPut, owners.path(namespace, name)+"/status", owner)
-				return err
-			},
-		})
+	if when == beforeWrite {
+		return all, nil
 	}
-	return all, nil
+	title := titleOf(owner, name)
+	owner["status"] = issuer.Idle(owner)
+	return append(all, threat{
+		Difference{issuer.Name + replaces + title + " is " + issuer.Condition, scheduled || spared(owners, owner)},
+		"the condition " + issuer.Condition + " of " + title + " removed",
+		func() error {
+			_, err := r.Write(ctx, http.MethodPut, owners.path(namespace, name)+"/status", owner)
+			return err
+		},
+	}), nil
 }
 
 // peek returns an object, or without a name its collection. It returns nil if the kind is not served, or the user may not read it.
@@ -81,15 +86,15 @@ func (r *API) peek(ctx context.Context, apiVersion, kind, namespace, name string
 	return found, fields, err
 }
 
-// protectKey removes the wanted threats to a Secret, except those that stay, and returns what it has done.
-func (r *API) protectKey(ctx context.Context, secret map[string]any, wanted func(threat) bool) (done []string, err error) {
+// protectKey removes the threats to a Secret, except those that stay, and returns what it has done.
+func (r *API) protectKey(ctx context.Context, secret map[string]any, when stage) (done []string, err error) {
 	outdated := func(err error) bool {
 		return slices.Contains([]int{http.StatusConflict, http.StatusNotFound}, client.Code(err))
 	}
 	err = retry(ctx, outdated, func() error {
-		threats, err := r.threats(ctx, secret)
+		threats, err := r.threats(ctx, secret, when)
 		for _, t := range threats {
-			if t.Stays || !wanted(t) {
+			if t.Stays {
 				continue
 			}
 			if err := t.remove(); err != nil {
@@ -113,7 +118,7 @@ func (g *Goal) Prepare(ctx context.Context, api *API) error {
 	if !g.hasKey() {
 		return nil
 	}
-	done, err := api.protectKey(ctx, g.want, func(t threat) bool { return t.request })
+	done, err := api.protectKey(ctx, g.want, beforeWrite)
 	if len(done) > 0 && !api.dryRun {
 		jobs.Sleep(ctx, propagation)
 	}
@@ -123,7 +128,7 @@ func (g *Goal) Prepare(ctx context.Context, api *API) error {
 // Protect removes the threats to the key of a goal, once its Secret has that key.
 func (g *Goal) Protect(ctx context.Context, api *API) (err error) {
 	if g.hasKey() {
-		_, err = api.protectKey(ctx, g.want, func(threat) bool { return true })
+		_, err = api.protectKey(ctx, g.want, afterWrite)
 	}
 	return err
 }
@@ -133,7 +138,7 @@ func (r *restorer) completeKey(ctx context.Context, o *Object) error {
 	if !o.created && ReplacesValues(o.Manifest, o.current) {
 		return nil
 	}
-	done, err := r.protectKey(ctx, o.Manifest, func(threat) bool { return true })
+	done, err := r.protectKey(ctx, o.Manifest, afterWrite)
 	for _, text := range done {
 		o.Enforced = true
 		r.did(o, Done, "protected, with "+text)

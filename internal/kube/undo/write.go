@@ -10,6 +10,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
 	"github.com/keelson-io/keelson/internal/kube/apply"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/client"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
@@ -64,7 +65,7 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		case current == nil: // it may have gone with its owner
 			return nil
 		case !s.Unchanged(current):
-			return errChanged
+			return changedSince(s.Now.Fields, current)
 		}
 		return remove(ctx, current)
 	})
@@ -73,6 +74,18 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		r.pursue(goal)
 	}
 	return err
+}
+
+// changedSince says why a new object is not deleted.
+func changedSince(planned, current map[string]any) error {
+	by := "an unknown writer"
+	if names := change.Between(planned, current).By; len(names) > 0 {
+		by = writers.Text(names)
+	}
+	if model.UID(current) != model.UID(planned) {
+		return &apply.Difference{Text: "created again by " + by, Stays: true}
+	}
+	return &apply.Difference{Text: "changed by " + by + ": " + decide.ChangedPaths(planned, current), Stays: true}
 }
 
 // confirm returns the goal of a revert. The first call fixes it, which is usually before the user sees the plan.
@@ -88,7 +101,7 @@ func (r *pass) confirm(ctx context.Context, s *decide.Step) (*apply.Goal, error)
 	if err != nil {
 		return nil, err
 	}
-	goal.Optional, goal.Managers = s.Then.Created > r.Revision, s.Managers
+	goal.Optional, goal.Autoscaled, goal.Managers = s.Then.Created > r.Revision, s.Autoscaled(), s.Managers
 	err = r.api.Modify(ctx, goal.Path, func(current map[string]any) error {
 		switch {
 		case current == nil:
@@ -97,7 +110,7 @@ func (r *pass) confirm(ctx context.Context, s *decide.Step) (*apply.Goal, error)
 			s.Target = s.Reverted(current)
 		case !s.Converts:
 			current = s.Now.Fields
-		default:
+		default: // the plan's fields are those of another API version
 			return errChanged
 		}
 		goal.Revert(current, s.Target)

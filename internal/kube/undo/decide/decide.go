@@ -187,6 +187,9 @@ const (
 	byAutoscaler                // one that exists after the undo
 )
 
+// Autoscaled reports whether an autoscaler decides on the replicas of a step's workload, once they are not zero.
+func (s *Step) Autoscaled() bool { return s.scaling == byAutoscaler && !s.request.includes(Controlled) }
+
 func (d *decider) findAutoscalers() {
 	const kind = "HorizontalPodAutoscaler"
 	targets, undone := make(map[[3]string]scaling), make(map[string]bool)

@@ -60,15 +60,15 @@ func (it *item) keepWritersFields(r *reversion, from, to map[string]any) {
 	for i, reason := range writerReasons {
 		before := r.target
 		r.target = nested.Map(merge(r.now, from, it.withFieldsOf(writerReasons[:i+1], to, r.now)))
+		if reason != Excluded {
+			it.retake(r, to)
+		}
 		switch {
 		case reason == Excluded, it.request.includes(Controlled):
 		case it.scaling == byUndo:
 			r.take(before, "spec", "replicas")
 		case it.scaling == byAutoscaler && nested.Get[int64](r.now, "spec", "replicas") != 0: // at zero, an autoscaler is off
 			r.take(r.now, "spec", "replicas")
-		}
-		if reason != Excluded {
-			it.retake(r, to)
 		}
 		if paths := ChangedPaths(before, r.target); paths != "" {
 			r.kept = append(r.kept, kept{reason, paths})
