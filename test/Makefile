@@ -15,13 +15,15 @@ marked = -v -run "^($$($(ROOT)/.ci/tests | awk '$$3 == "$1" { print $$2 }' | pas
 
 # $(call prebuild,PROGRAMS) compiles programs ahead of the tests. On a busy machine, that could use up their time limit.
 prebuild = cd harness && $(AS_BUILT) go run ./cmd/tools $1
+# $(call compile,MODULE) builds the tools of tools/MODULE into $@.tmp. Without optimization, that takes about five minutes.
+compile = cd tools/$1 && CGO_ENABLED=0 GOFLAGS=-trimpath go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o $@.tmp/ tool
 # The only release that tests compile. Data of older builds comes from fixtures.
 RELEASED = $(shell sed -n -E 's/^const released = "(.*)"$$/\1/p' harness/tools.go)
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni promotions \
-	servers simulation upstream
+JOBS := argocd browser controllers controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni \
+	promotions servers simulation upstream
 .PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
@@ -189,17 +191,34 @@ argocd: $(KEELSON_ARGOCD_BIN)
 $(KEELSON_CACHE)/argocd-%/bin:
 	$(call conda,$(KEELSON_CACHE)/argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
 
+CONTROLLERS_VERSION = $(shell sed -n -E 's,.*/(cert-manager|Reloader) (v[^ ]+).*,\2,p' tools/controllers/go.mod | paste -s -d - -)
+KEELSON_CONTROLLERS_BIN ?= $(KEELSON_CACHE)/controllers-$(CONTROLLERS_VERSION)/bin
+
+# Reloader listens on all addresses, so these tests also get their own network. RUN selects incidents.
+controllers: $(KEELSON_CONTROLLERS_BIN)
+	$(if $(KEELSON_BINARY),,$(MAKE) -C .. build)
+	$(call prebuild,etcdctl kube-apiserver kube-controller-manager kubectl)
+	cd apiserver && KEELSON_BINARY=$(call path,$(or $(KEELSON_BINARY),bin/keelson)) KEELSON_CONTROLLERS_BIN=$< $(GOTEST) \
+		$(call marked,$@) $(if $(RUN),-run 'TestUndoControllers/$(RUN)') -exec $(ROOT)/.ci/isolated .
+
+# The directory has cert-manager, its definitions, and Reloader.
+$(KEELSON_CACHE)/controllers-%/bin:
+	$(call compile,controllers)
+	cd tools/controllers && mkdir -p $@.tmp/crds && \
+		install -m 644 $$(go list -m -f '{{.Dir}}' github.com/cert-manager/cert-manager)/deploy/crds/*.yaml $@.tmp/crds
+	mv $@.tmp $@
+
 FLUX_VERSION = $(shell awk '$$1 ~ /^github.com.fluxcd.kustomize-controller$$/ && $$2 { print $$2 }' tools/flux/go.mod)
 KEELSON_FLUX_BIN ?= $(KEELSON_CACHE)/flux-$(FLUX_VERSION)/bin
 
-flux: $(KEELSON_FLUX_BIN)
+flux: $(KEELSON_FLUX_BIN) $(KEELSON_CONTROLLERS_BIN)
 	$(MAKE) -C .. build
 	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
-	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_FLUX_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) .
+	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_FLUX_BIN=$< KEELSON_CONTROLLERS_BIN=$(KEELSON_CONTROLLERS_BIN) \
+		$(GOTEST) -timeout 60m $(call marked,$@) .
 
-# Without optimization, the controllers compile in about five minutes.
 $(KEELSON_CACHE)/flux-%/bin:
-	cd tools/flux && CGO_ENABLED=0 GOFLAGS=-trimpath go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o $@.tmp/ tool
+	$(call compile,flux)
 	mv $@.tmp $@
 
 failovers: $(KEELSON_HELM)

@@ -11,5 +11,5 @@ jobs:
     with:
       jobs: >-
         ["upstream", "kubernetes", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
-        "k0s", "node", "noise", "patroni", "argocd", "flux", "controlplanes", "browser", "gray", "failovers", "simulation",
-        "promotions", "conformance"]
+        "k0s", "node", "noise", "patroni", "argocd", "flux", "controllers", "controlplanes", "browser", "gray", "failovers",
+        "simulation", "promotions", "conformance"]

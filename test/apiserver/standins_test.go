@@ -2,7 +2,6 @@ package apiserver
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -26,12 +24,8 @@ import (
 type fields = map[string]any
 
 var (
-	gitRepositories     = schema.GroupVersionResource{Group: "source.toolkit.fluxcd.io", Version: "v1", Resource: "gitrepositories"}
-	helmCharts          = gitRepositories.GroupVersion().WithResource("helmcharts")
-	certificates        = schema.GroupVersionResource{Group: "cert-manager.io", Version: "v1", Resource: "certificates"}
-	certificateRequests = certificates.GroupVersion().WithResource("certificaterequests")
-	ingresses           = schema.GroupVersionResource{Group: "networking.k8s.io", Version: "v1", Resource: "ingresses"}
-	coreSecrets         = schema.GroupVersionResource{Version: "v1", Resource: "secrets"}
+	gitRepositories = schema.GroupVersionResource{Group: "source.toolkit.fluxcd.io", Version: "v1", Resource: "gitrepositories"}
+	helmCharts      = gitRepositories.GroupVersion().WithResource("helmcharts")
 )
 
 // reconcile calls fn with each object of a resource, several times a second until the test ends.
@@ -100,123 +94,4 @@ func (i incident) imitateSources() {
 	i.reconcile(helmCharts, func(ctx context.Context, o *unstructured.Unstructured) error {
 		return offer(ctx, helmCharts, o, "1.0.0", exec.Command("tar", "-C", "testdata/undo", "-cz", "database"))
 	})
-}
-
-const certificateName = "cert-manager.io/certificate-name"
-
-// imitateCertManager stands in for cert-manager 1.21 with --enable-certificate-owner-ref, with its field managers and its order
-// of writes. A key is random text, and a request has the key itself. It works while the Deployment cert-manager exists.
-func (i incident) imitateCertManager() {
-	installed := func(ctx context.Context) bool {
-		_, err := i.client.AppsV1().Deployments("cert-manager").Get(ctx, "cert-manager", metav1.GetOptions{})
-		return err == nil
-	}
-	i.reconcile(ingresses, func(ctx context.Context, ingress *unstructured.Unstructured) error {
-		certificate := ownedBy(ingress, "cert-manager.io/v1", "Certificate", ingress.GetName(), fields{"spec": fields{"isCA": false}})
-		_, err := i.dynamic.Resource(certificates).Namespace(ingress.GetNamespace()).Get(ctx, ingress.GetName(), metav1.GetOptions{})
-		if !apierrors.IsNotFound(err) || !installed(ctx) {
-			return err
-		}
-		// The API server accepts new resources again while only a test's finalizer holds their definition.
-		definitions := schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
-		definition, err := i.dynamic.Resource(definitions).Get(ctx, "certificates.cert-manager.io", metav1.GetOptions{})
-		if err != nil || definition.GetDeletionTimestamp() != nil {
-			return err
-		}
-		return i.createAs(ctx, "cert-manager-ingress-shim", certificates, certificate)
-	})
-	i.reconcile(certificates, func(ctx context.Context, certificate *unstructured.Unstructured) error {
-		key, valid, err := i.currentKey(ctx, certificate)
-		switch {
-		case err != nil, valid && key == "", !installed(ctx):
-			return err
-		case valid:
-			return i.storeKey(ctx, certificate, key)
-		}
-		return i.issue(ctx, certificate)
-	})
-}
-
-func ownedBy(owner *unstructured.Unstructured, apiVersion, kind, name string, content fields) *unstructured.Unstructured {
-	o := &unstructured.Unstructured{Object: content}
-	o.SetAPIVersion(apiVersion)
-	o.SetKind(kind)
-	o.SetNamespace(owner.GetNamespace())
-	o.SetName(name)
-	o.SetOwnerReferences([]metav1.OwnerReference{*metav1.NewControllerRef(owner, owner.GroupVersionKind())})
-	return o
-}
-
-func (i incident) createAs(ctx context.Context, manager string, r schema.GroupVersionResource, o *unstructured.Unstructured) error {
-	_, err := i.dynamic.Resource(r).Namespace(o.GetNamespace()).Create(ctx, o, metav1.CreateOptions{FieldManager: manager})
-	return err
-}
-
-func revisionOf(certificate *unstructured.Unstructured) int64 {
-	return nested.Get[int64](certificate.Object, "status", "revision")
-}
-
-func requestName(certificate *unstructured.Unstructured, revision int64) string {
-	return fmt.Sprint(certificate.GetName(), "-", revision)
-}
-
-// currentKey reports whether the Secret exists, and matches the current request if there is one.
-// It returns the key only if the Secret needs its owner.
-func (i incident) currentKey(ctx context.Context, certificate *unstructured.Unstructured) (key string, valid bool, err error) {
-	namespace := certificate.GetNamespace()
-	secret, err := i.dynamic.Resource(coreSecrets).Namespace(namespace).Get(ctx, certificate.GetName(), metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return "", false, nil
-	} else if err != nil {
-		return "", false, err
-	}
-	key, name := nested.String(secret.Object, "data", "tls.key"), requestName(certificate, revisionOf(certificate))
-	request, err := i.dynamic.Resource(certificateRequests).Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
-	if err != nil && !apierrors.IsNotFound(err) {
-		return "", false, err
-	}
-	valid = err != nil || nested.String(request.Object, "spec", "request") == key
-	if len(secret.GetOwnerReferences()) > 0 {
-		key = ""
-	}
-	return key, valid, nil
-}
-
-func (i incident) storeKey(ctx context.Context, certificate *unstructured.Unstructured, key string) error {
-	secret := ownedBy(certificate, "v1", "Secret", certificate.GetName(), fields{"data": fields{"tls.key": key}})
-	secret.SetAnnotations(map[string]string{certificateName: certificate.GetName()})
-	options := metav1.ApplyOptions{FieldManager: "cert-manager-certificates-issuing", Force: true}
-	_, err := i.dynamic.Resource(coreSecrets).Namespace(secret.GetNamespace()).Apply(ctx, secret.GetName(), secret, options)
-	return err
-}
-
-func (i incident) issue(ctx context.Context, certificate *unstructured.Unstructured) error {
-	namespace, key, revision := certificate.GetNamespace(), rand.Text()[:24], revisionOf(certificate)+1
-	// Like cert-manager, it first writes to the Certificate, which fails if that is gone by now.
-	if err := i.setStatus(ctx, "cert-manager-certificates-trigger", certificates, certificate, fields{"issuing": true}); err != nil {
-		return err
-	}
-	next := ownedBy(certificate, "v1", "Secret", certificate.GetName()+"-"+strings.ToLower(key[:5]), fields{"data": fields{"tls.key": key}})
-	next.SetLabels(map[string]string{"cert-manager.io/next-private-key": "true"})
-	if err := i.createAs(ctx, "cert-manager-certificates-key-manager", coreSecrets, next); err != nil {
-		return err
-	}
-	defer func() {
-		_ = i.dynamic.Resource(coreSecrets).Namespace(namespace).Delete(ctx, next.GetName(), metav1.DeleteOptions{})
-	}()
-	name := requestName(certificate, revision)
-	request := ownedBy(certificate, "cert-manager.io/v1", "CertificateRequest", name, fields{"spec": fields{"request": key}})
-	request.SetAnnotations(map[string]string{certificateName: certificate.GetName()})
-	if err := i.createAs(ctx, "cert-manager-certificates-request-manager", certificateRequests, request); err != nil {
-		return err
-	}
-	if err := i.storeKey(ctx, certificate, key); err != nil {
-		return err
-	}
-	err := i.setStatus(ctx, "cert-manager-certificates-issuing", certificates, certificate, fields{"revision": revision, "issuing": nil})
-	if err != nil {
-		return err
-	}
-	previous := requestName(certificate, revision-1)
-	return i.dynamic.Resource(certificateRequests).Namespace(namespace).Delete(ctx, previous, metav1.DeleteOptions{})
 }

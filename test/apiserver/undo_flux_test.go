@@ -18,21 +18,24 @@ import (
 type site struct {
 	incident
 	controllers *[]*harness.Process
+	certManager *deployed
 	original    string // the output of keys
 	resumption  string // the commands with which its user resumes the syncs
 }
 
-// TestUndoFlux plays incidents beside Flux's real kustomize and helm controllers. Each must end with the original keys, password and
-// volume: for a minute after the rescue, and after the repository is fixed and the syncs are resumed.
+// TestUndoFlux plays incidents beside Flux's real kustomize and helm controllers, and cert-manager. Each must end with the original
+// keys, password and volume: for a minute after the rescue, and after the repository is fixed and the syncs are resumed.
 func TestUndoFlux(t *testing.T) {
 	tier.Scheduled(t, "flux")
 	i := startWithDisks(t, "cert-manager")
 	i.run(`put kubectl '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/host-path, reclaimPolicy: Retain,
 			metadata: {name: kept, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'; k delete storageclass/disks
-		k create deploy cert-manager --image=cert-manager; export GROUP=cert-manager.io; define Certificate; define CertificateRequest`)
+		k create deploy cert-manager --image=cert-manager; refuse_late_certificates`)
+	i.defineCertManager()
 	i.defineFlux()
 	i.imitateSources()
-	i.imitateCertManager()
+	certManager := &deployed{incident: i}
+	certManager.start()
 	controllers := i.startFlux()
 	var sites []*site
 	for _, tt := range []struct {
@@ -47,7 +50,9 @@ func TestUndoFlux(t *testing.T) {
 		{"renamed-release", (*site).renamedRelease}, {"bad-values", (*site).badValues}, {"namespace", (*site).deletedNamespace},
 	} {
 		t.Run(tt.name, func(sub *testing.T) {
-			s := &site{incident: incident{i.cluster, sub, tt.name}, controllers: &controllers, resumption: "resume"}
+			s := &site{
+				incident: incident{i.cluster, sub, tt.name}, controllers: &controllers, certManager: certManager, resumption: "resume",
+			}
 			s.run("k create ns $NS; bootstrap")
 			s.await("settled && app is pvc/db status.phase Bound")
 			s.original = s.run("app k create secret generic handmade --from-literal=key=$RANDOM >/dev/null; keys")
@@ -85,7 +90,7 @@ func (i incident) defineFlux() {
 	}
 	i.run(`export GROUP=source.toolkit.fluxcd.io; for kind in Bucket HelmChart ExternalArtifact; do define $kind; done
 		PLURAL=gitrepositories define GitRepository; PLURAL=ocirepositories define OCIRepository`)
-	i.await("k get kustomizations,helmreleases,gitrepositories,ocirepositories,certificates,certificaterequests")
+	i.await("k get kustomizations,helmreleases,gitrepositories,ocirepositories")
 }
 
 func (i incident) startFlux() (all []*harness.Process) {
@@ -105,6 +110,16 @@ func (i incident) startFlux() (all []*harness.Process) {
 		})
 	}
 	return all
+}
+
+// deployed is the process of the Deployment cert-manager. No kubelet runs, so the test stops and starts it.
+type deployed struct {
+	incident
+	process *harness.Process
+}
+
+func (d *deployed) start() {
+	d.process = d.startCertManager(ownedSecrets)
 }
 
 func (s *site) wantOriginal() {
@@ -157,13 +172,19 @@ func (s *site) releaseDefinition() {
 // certificateDefinitions holds the definition for a while: once it is gone, the garbage collector cannot look up the Secrets' owners.
 func (s *site) certificateDefinitions() {
 	const certificates, requests = "crd/certificates.cert-manager.io", "k delete crd/certificaterequests.cert-manager.io"
-	for _, tt := range []struct{ mistake, rescue string }{
-		{requests, ""},
-		{"NS=cert-manager k delete deploy/cert-manager; " + requests, ""},
-		{"true", "keelson undelete --apply " + certificates},
+	for _, tt := range []struct {
+		mistake, rescue string
+		uninstalls      bool
+	}{
+		{mistake: requests},
+		{mistake: "NS=cert-manager k delete deploy/cert-manager; " + requests, uninstalls: true},
+		{mistake: "true", rescue: "keelson undelete --apply " + certificates},
 	} {
 		s.run("edit kubectl " + certificates + " 'metadata: {finalizers: [keelson.test/hold]}'")
 		undo := s.undoAll()
+		if tt.uninstalls {
+			s.certManager.process.Kill()
+		}
 		s.run(tt.mistake + "; k delete --wait=false " + certificates)
 		s.await(`[ -z "$(kubectl get secrets -A -o name | grep -E '/(ca|web)$')" ]`)
 		s.run("edit kubectl " + certificates + " 'metadata: {finalizers: null}'")
@@ -172,6 +193,10 @@ func (s *site) certificateDefinitions() {
 			s.run(undo)
 		} else {
 			s.run(tt.rescue, "~cannot return")
+		}
+		if tt.uninstalls {
+			s.run("NS=cert-manager k get deploy/cert-manager")
+			s.certManager.start()
 		}
 		s.await("settled")
 		s.wantOriginal()
@@ -205,7 +230,7 @@ func (s *site) deletedKey() {
 	s.run("app k delete secret/ca")
 	s.await("app is certificate/ca status.revision 2 && app gone certificaterequest/ca-1")
 	s.run("keelson log -n $APP --operations"+since, "deleted secret "+s.namespace+"-app/ca", "~/ca-")
-	s.rescue(strings.Replace(undo, "$NS", "$APP", 1), "otherwise cert-manager replaces the key")
+	s.rescue(strings.Replace(undo, "$NS", "$APP", 1))
 }
 
 func (s *site) patchedPath() {

@@ -21,8 +21,9 @@ const variable = "KEELSON_TIER"
 
 // jobs need a virtual machine, further servers or hours.
 var jobs = []string{
-	"argocd", "browser", "conformance", "controlplanes", "failovers", "flux", "galera", "gray", "helm", "image", "k0s", "kine", "kubernetes",
-	"managed", "minio", "node", "noise", "packages", "patroni", "promotions", "servers", "simulation", "soak", "upstream",
+	"argocd", "browser", "conformance", "controllers", "controlplanes", "failovers", "flux", "galera", "gray", "helm", "image", "k0s",
+	"kine", "kubernetes", "managed", "minio", "node", "noise", "packages", "patroni", "promotions", "servers", "simulation", "soak",
+	"upstream",
 }
 
 // Gate marks a test that takes seconds or starts a database server.

@@ -32,9 +32,12 @@ bootstrap() {
 	file cluster/settings.yaml "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: $NS}}"
 	file bare/namespace.yaml "$namespace"
 	file team/namespace.yaml "$namespace"
-	file team/tls.yaml "{apiVersion: cert-manager.io/v1, kind: Certificate, metadata: {name: ca, namespace: $APP}, spec: {isCA: true}}" \
-		"{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web, namespace: $APP},
-  spec: {tls: [{secretName: web}], defaultBackend: {service: {name: web, port: {number: 80}}}}}"
+	file team/tls.yaml "{apiVersion: cert-manager.io/v1, kind: Issuer, metadata: {name: self, namespace: $APP}, spec: {selfSigned: {}}}" \
+		"{apiVersion: cert-manager.io/v1, kind: Certificate, metadata: {name: ca, namespace: $APP},
+  spec: {isCA: true, commonName: ca, secretName: ca, issuerRef: {name: self}, privateKey: {algorithm: ECDSA}}}" \
+		"{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web, namespace: $APP,
+  annotations: {cert-manager.io/issuer: self, cert-manager.io/private-key-algorithm: ECDSA}},
+  spec: {tls: [{secretName: web, hosts: [web.example.com]}], defaultBackend: {service: {name: web, port: {number: 80}}}}}"
 	release
 	push good
 	repo tag good
@@ -50,7 +53,22 @@ settled() {
 	for sync in root team; do
 		ready kustomization/$sync && is kustomization/$sync status.lastAppliedRevision "main@sha1:$(repo rev-parse HEAD)" || return
 	done
-	app ready helmrelease/db && app k get secret/ca secret/web certificate/ca certificate/web
+	app ready helmrelease/db && app k get secret/ca secret/web && app issued ca && app issued web
+}
+
+# issued CERTIFICATE succeeds if it is ready, and no issuance is in progress.
+issued() { is "certificate/$1" 'status.conditions[*].type' Ready && is "certificate/$1" 'status.conditions[*].status' True; }
+
+# refuse_late_certificates forbids new Certificates while their definition is being deleted. The API server itself accepts them
+# again once it has deleted the old ones, which matters only if a finalizer holds the definition.
+refuse_late_certificates() {
+	put kubectl "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: late}, spec: {
+		paramKind: {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition},
+		validations: [{expression: '!has(params.metadata.deletionTimestamp)'}],
+		matchConstraints: {resourceRules: [
+			{operations: [CREATE], apiGroups: [cert-manager.io], apiVersions: [v1], resources: [certificates]}]}}}"
+	put kubectl "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: late}, spec: {
+		policyName: late, validationActions: [Deny], paramRef: {name: certificates.cert-manager.io, parameterNotFoundAction: Allow}}}"
 }
 
 # keys prints what nobody can make again.

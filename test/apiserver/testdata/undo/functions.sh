@@ -136,4 +136,5 @@ sites() {
 # synced MODE succeeds when a sync of that commit has finished.
 synced() { is cm/settings data.mode "$1" && NS=argocd is "application/$NS" operation ''; }
 
+. "$DATA/controllers.sh"
 . "$DATA/flux.sh"
