@@ -22,6 +22,7 @@ type bar struct {
 	After          time.Time // the last second before it
 	Edits, Routine int64
 	Undone         bool
+	TabStop        bool // the arrow keys reach the others
 }
 
 // mark is a labeled place on the time axis.
@@ -67,6 +68,7 @@ func chartOf(t *Timeline, zone *time.Location) *chart {
 	c := &chart{width: roundStep(to-from, maxBars)}
 	c.from = min(from/c.width-1, to/c.width-maxBars/4) * c.width
 	c.Bars = make([]bar, (to-c.from)/c.width+2)
+	c.Bars[(to-c.from)/c.width].TabStop = true
 	c.count(t)
 	c.label(t, zone)
 	return c

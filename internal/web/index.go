@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/keelson-io/keelson/internal/base/cowtree"
 	"github.com/keelson-io/keelson/internal/base/printable"
@@ -20,11 +21,17 @@ type index struct {
 	groups   map[group]*usage
 	recent   [feeds][]Change // sorted by revision after trim
 
-	described sync.Map // from the Write of a deferred change to its Change
+	// These say what the feeds lack.
+	dropped   [feeds]map[group]int64 // the newest revision that trim has dropped
+	sampled   int64                  // up to this revision, a long history has sent only a few writes of each key
+	compacted *atomic.Int64          // see Options
 
-	deletedAt   map[string]int64 // the revision of each namespace's last deletion
-	terminating map[string]Write // the namespaces whose deletion is in progress
-	emptying    map[string]span  // by resource, the last deletion of its definition
+	described descriptions
+
+	deletedAt    map[string]int64 // the revision of each namespace's last deletion
+	terminating  map[string]Write // the namespaces whose deletion is in progress
+	lastDeletion map[feedIn]Write // it stands for the others while its namespace is terminating
+	emptying     map[string]span  // by resource, the last deletion of its definition
 }
 
 // span is the revisions from the start of a deletion to its end. until is 0 while it is in progress.
@@ -43,11 +50,15 @@ type group struct{ resource, namespace string }
 
 type usage struct{ n, bytes int64 }
 
-func newIndex() *index {
-	return &index{
-		groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit(),
+func newIndex(compacted *atomic.Int64) *index {
+	x := &index{
+		groups: make(map[group]*usage), keys: cowtree.Tree[*liveKey]{}.Edit(), compacted: compacted, lastDeletion: make(map[feedIn]Write),
 		deletedAt: make(map[string]int64), terminating: make(map[string]Write), emptying: make(map[string]span),
 	}
+	for f := range feeds {
+		x.dropped[f] = make(map[group]int64)
+	}
+	return x
 }
 
 // follow applies a change from the watch.
@@ -164,9 +175,12 @@ type kind struct {
 	Count                 int
 }
 
-// kindsOf counts objects by resource. The selected one is listed even if it has none.
-func kindsOf(objects []*Write, selected string) (kinds []kind) {
-	counts := map[string]int{selected: 0}
+// kindsOf counts objects by resource. It also lists the others, which may have no objects.
+func kindsOf(objects []*Write, others []string) (kinds []kind) {
+	counts := make(map[string]int)
+	for _, resource := range others {
+		counts[resource] = 0
+	}
 	for _, w := range objects {
 		counts[w.Resource]++
 	}
@@ -178,13 +192,18 @@ func kindsOf(objects []*Write, selected string) (kinds []kind) {
 	slices.SortFunc(kinds, func(a, b kind) int {
 		return cmp.Or(kindRank(a.Resource)-kindRank(b.Resource), cmp.Compare(a.Resource, b.Resource))
 	})
-	return kinds[:min(len(kinds), maxFeed)] // each plain key can be a resource
+	return kinds
 }
 
 // query is a search.
 type query struct {
 	Text, Resource, Namespace string
 	Sort                      string // one of orders
+}
+
+// covers reports whether the query can match keys of a group.
+func (q query) covers(g group) bool {
+	return cmp.Or(q.Resource, g.resource) == g.resource && cmp.Or(q.Namespace, g.namespace) == g.namespace
 }
 
 // sortOrders are the explicit orders of a list. By default, the best matches come first.
@@ -211,23 +230,6 @@ func (x *index) find(q query) []*Write {
 	}
 	if order := sortOrders[q.Sort]; order != nil {
 		slices.SortFunc(found, func(a, b *Write) int { return cmp.Or(order(a, b), strings.Compare(a.Key, b.Key)) })
-	}
-	return found
-}
-
-// findDeleted returns the last deletions that match, the newest first and routine ones last.
-func (x *index) findDeleted(q query) (found []Change) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	terms := termsOf(q.Text)
-	for _, c := range slices.Backward(x.allDeletions()) {
-		_, exists := x.keys.Get(c.Key)
-		if _, ok := q.match(terms, &c.Write); ok && !exists {
-			found = append(found, c)
-		}
-	}
-	if q == (query{Sort: q.Sort}) {
-		return x.collapse(slices.DeleteFunc(found, func(c Change) bool { return c.Routine }))
 	}
 	return found
 }
@@ -261,7 +263,7 @@ func wordOf(text string) word {
 
 // match reports whether all terms match, and how well: 0 is best.
 func (q query) match(terms []term, w *Write) (rank int, ok bool) {
-	if q.Resource != "" && q.Resource != w.Resource || q.Namespace != "" && q.Namespace != w.Namespace {
+	if !q.covers(group{w.Resource, w.Namespace}) {
 		return 0, false
 	}
 	for _, t := range terms {

@@ -39,7 +39,7 @@ func TestTerminatingNamespaceHasTime(t *testing.T) {
 	if _, page := b.get("/changes?deleted", nil); !strings.Contains(page, "deletion in progress") || !strings.Contains(page, "2020-01-02") {
 		t.Errorf("no time:\n%s", page)
 	}
-	if _, page := b.get("/changes?deleted", nil); !strings.Contains(page, "revision=3#contents") {
+	if _, page := b.get("/changes?deleted", nil); !strings.Contains(page, `revision=3">list its contents`) {
 		t.Errorf("the link to the contents does not select this deletion:\n%s", page)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +32,7 @@ func templateFuncs(z *zone) template.FuncMap {
 		"clock": z.clock, "clockAfter": z.clockAfter, "zone": z.name, "now": time.Now,
 		"text": printable.Line, "bytes": printable.Bytes, "ago": ago, "percent": percent, "stamp": stamp, "lines": linesOf,
 		"age": age, "isNamespace": isNamespace, "isDefinition": isDefinition, "revision": revisionText,
-		"link": timelineView.Link, "linkBefore": timelineView.Before, "listed": timelineView.Listed,
+		"link": timelineView.Link, "without": timelineView.Without, "before": before, "objects": query.Link,
 		"width": (*chart).Width, "height": (*chart).Height, "step": (*chart).Step,
 		"previous": objectView.Previous, "older": objectView.Older,
 		"compacted": func(c Change) bool { return c.compacted },
@@ -42,7 +43,7 @@ func templateFuncs(z *zone) template.FuncMap {
 // Handler serves the page.
 func (p *Page) Handler() http.Handler {
 	files := http.NewServeMux()
-	for _, name := range []string{"style.css", "page.js", "resume.js", "icon.svg"} {
+	for _, name := range []string{"style.css", "page.js", "live.js", "keys.js", "resume.js", "icon.svg"} {
 		files.HandleFunc("/"+name, func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, assets, "assets/"+name) })
 	}
 	inside := http.NewServeMux()
@@ -51,6 +52,7 @@ func (p *Page) Handler() http.Handler {
 	inside.HandleFunc("/objects", p.objects)
 	inside.HandleFunc("/changes", p.changes)
 	inside.HandleFunc("/object", p.object)
+	inside.HandleFunc("/versions", p.versions)
 	inside.HandleFunc("/revision", p.revision)
 	inside.Handle(p.guard.dir, http.StripPrefix(strings.TrimSuffix(p.guard.dir, "/"), inside))
 	return p.guard.protect(inside, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -71,11 +73,22 @@ type view struct {
 	Lost         string // why changes do not come
 	Notice       string
 	Zone         string // the cookie that the times follow
-	Revision     int64
-	Watched      string // the key whose changes change the page; empty if it is any
 	Query        query
 	Namespaces   []string // for the filter
 	Data         any
+
+	// These tell live.js when to fetch the page again.
+	Revision int64
+	Watched  string // the key whose changes change the page; empty if it is any
+	Outages  int64  // that had ended when the page was read
+	Still    bool   // writes do not refresh the page
+	Read     time.Time
+	Failed   bool // a later request may succeed
+}
+
+// newView is called before a page reads its data, so that the browser fetches it again if that has changed meanwhile.
+func (p *Page) newView(title, page string) view {
+	return view{Title: title, Page: page, Read: time.Now(), Outages: p.outages.Load(), Revision: p.index.Load().revisionOf("")}
 }
 
 func (p *Page) render(w http.ResponseWriter, r *http.Request, code int, v view) {
@@ -86,9 +99,7 @@ func (p *Page) render(w http.ResponseWriter, r *http.Request, code int, v view) 
 	if p.opt.Notice != nil && p.opt.Notice.Load() != nil {
 		v.Notice = *p.opt.Notice.Load()
 	}
-	if v.Revision == 0 {
-		v.Revision = p.index.Load().revisionOf("")
-	}
+	v.Failed = v.Lost != "" || code != http.StatusOK
 	zone := zoneOf(r)
 	v.Zone = zone.cookie
 	var b bytes.Buffer // a half page would look whole
@@ -101,19 +112,10 @@ func (p *Page) render(w http.ResponseWriter, r *http.Request, code int, v view) 
 	_, _ = w.Write(b.Bytes())
 }
 
-// Lengths of lists.
-const (
-	overviewRows = 10  // on the overview
-	perPage      = 100 // of a list
-)
-
 type overview struct {
 	Revision              int64
 	Objects               int
-	Bytes                 int64
-	Resources, Namespaces []usageRow
-	MoreResources         int
-	MoreNamespaces        int
+	Resources, Namespaces shares
 	Latest                *timelineView // nil without a History
 	Changes, Deletions    []Change
 	Nodes                 []Node
@@ -121,6 +123,13 @@ type overview struct {
 	Answering             []string // names of members
 	Backups               backupState
 	Health                *Health
+}
+
+// shares says what fills the store.
+type shares struct {
+	By    string // "resource" or "namespace"
+	Bytes int64  // of the whole store
+	List  listing[usageRow]
 }
 
 // backupState sums up what the nodes report about scheduled backups.
@@ -142,20 +151,21 @@ func backupsOf(nodes []Node) (b backupState) {
 }
 
 func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
-	x := p.index.Load()
+	v, x := p.newView("Overview", "overview"), p.index.Load()
 	keys, revision := x.snapshot()
-	o := overview{Revision: revision, Objects: keys.Len(), Bytes: keys.Size()}
-	o.Resources, o.Namespaces = x.sums()
-	o.MoreResources, o.MoreNamespaces = max(len(o.Resources)-overviewRows, 0), max(len(o.Namespaces)-overviewRows, 0)
-	o.Resources, o.Namespaces = o.Resources[:len(o.Resources)-o.MoreResources], o.Namespaces[:len(o.Namespaces)-o.MoreNamespaces]
+	o := overview{Revision: revision, Objects: keys.Len()}
+	resources, namespaces := x.sums()
+	o.Resources = shares{"resource", keys.Size(), pageOf(pager{r.URL, "resources", shortPage}, resources)}
+	o.Namespaces = shares{"namespace", keys.Size(), pageOf(pager{r.URL, "namespaces", shortPage}, namespaces)}
 	if p.opt.History != nil {
-		var latest timelineView
-		latest, revision = p.latestTimeline(r.Context(), revision)
-		latest.Chart = chartOf(latest.Found, zoneOf(r).location)
-		o.Latest = &latest
+		var found timelineResult
+		found, v.Revision = p.latestTimeline(r.Context(), revision)
+		o.Latest = new(p.viewTimeline(r, found, shortPage))
+		if found.Problem != "" {
+			v.Revision = 0 // the browser tries again
+		}
 	}
-	o.Changes = p.complete(r.Context(), x.last(edits, "", overviewRows))
-	o.Deletions = p.complete(r.Context(), x.last(deletions, "", overviewRows))
+	o.Changes, o.Deletions = p.newest(r.Context(), edits, shortPage), p.newest(r.Context(), deletions, shortPage)
 	if nodes := p.nodes.Load(); nodes != nil {
 		o.Nodes = *nodes
 	}
@@ -170,79 +180,118 @@ func (p *Page) overview(w http.ResponseWriter, r *http.Request) {
 		if n.Uncounted {
 			continue
 		}
-		if o.Members++; !n.Down {
+		o.Members++
+		if !n.Down {
 			o.Answering = append(o.Answering, cmp.Or(n.Name, n.Endpoint))
 		}
 	}
-	p.render(w, r, http.StatusOK, view{Title: "Overview", Page: "overview", Revision: revision, Data: o})
+	v.Data = o
+	p.render(w, r, http.StatusOK, v)
 }
 
-type list struct {
-	Found           int
-	Kinds           []kind
-	Objects         []*Write
-	Deleted         []Change
-	From, To        int // of those that are found, from 1
-	Before, Further int // numbers of pages; 0 is none
+type objects struct {
+	Kinds            listing[kind]
+	Objects          listing[*Write]
+	Deleted, Routine listing[Change]
+}
+
+// Link returns the address of the list of objects with one other parameter.
+func (q query) Link(name, value string) string {
+	form := url.Values{"q": {q.Text}, "resource": {q.Resource}, "namespace": {q.Namespace}, "sort": {q.Sort}}
+	form.Set(name, value)
+	return "objects?" + form.Encode()
 }
 
 func (p *Page) objects(w http.ResponseWriter, r *http.Request) {
 	form := r.URL.Query()
 	q := query{Text: form.Get("q"), Resource: form.Get("resource"), Namespace: form.Get("namespace"), Sort: form.Get("sort")}
-	x := p.index.Load()
-	revision := x.revisionOf("")
-	found := x.find(q)
-	l := list{Found: len(found), Kinds: kindsOf(x.find(query{Text: q.Text, Namespace: q.Namespace}), q.Resource)}
-	page, _ := strconv.Atoi(form.Get("page"))
-	page = min(max(page, 1), max((len(found)+perPage-1)/perPage, 1))
-	from, to := (page-1)*perPage, min(page*perPage, len(found))
-	l.Objects, l.From, l.To, l.Before = found[from:to], from+1, to, page-1
-	if to < len(found) {
-		l.Further = page + 1
-	} else {
-		l.Deleted = x.findDeleted(q)
-		l.Deleted = p.complete(r.Context(), l.Deleted[:min(len(l.Deleted), perPage)])
+	v, x := p.newView("Objects", "objects"), p.index.Load()
+	o := objects{Objects: pageOf(pager{r.URL, mainList, perPage}, x.find(q))}
+	filtered := q != query{Sort: q.Sort}
+	o.Deleted = p.list(r.Context(), filter{feed: deletions, query: q, gone: true, collapse: !filtered}, pager{r.URL, "deleted", perPage})
+	if filtered {
+		o.Routine = p.list(r.Context(), filter{feed: routineDeletions, query: q, gone: true}, pager{r.URL, "routine", perPage})
 	}
-	p.render(w, r, http.StatusOK, view{Title: "Objects", Page: "objects", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: l})
+
+	anyKind, others := query{Text: q.Text, Namespace: q.Namespace}, []string{q.Resource}
+	for g := range x.deletedGroups() {
+		if q.Text == "" && anyKind.covers(g) {
+			others = append(others, g.resource)
+		}
+	}
+	for _, c := range slices.Concat(o.Deleted.Rows, o.Routine.Rows) {
+		others = append(others, c.Resource)
+	}
+	o.Kinds = pageOf(pager{r.URL, "kinds", maxFeed}, kindsOf(x.find(anyKind), others))
+	v.Query, v.Namespaces, v.Data = q, x.namespaces(q.Namespace), o
+	p.render(w, r, http.StatusOK, v)
 }
 
 type changes struct {
-	Deleted, Routine, Status bool
-	Changes                  []Change
+	Feed    string // the parameter that selects it; empty for edits
+	Changes listing[Change]
 }
 
 func (p *Page) changes(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Query().Has("since") && p.opt.History != nil {
+	form := r.URL.Query()
+	if form.Has("since") && p.opt.History != nil {
 		p.timeline(w, r)
 		return
 	}
-	x := p.index.Load()
-	revision := x.revisionOf("")
-	form := r.URL.Query()
-	q := query{Namespace: form.Get("namespace")}
-	c, f := changes{}, edits
+	v, q := p.newView("Changes", "changes"), query{Namespace: form.Get("namespace")}
+	c, f := changes{}, filter{query: q, collapse: q.Namespace == ""}
 	switch {
 	case form.Has("deleted"):
-		c.Deleted, f = true, deletions
+		c.Feed, f.feed = "deleted", deletions
 	case form.Has("routine"):
-		c.Routine, f = true, routineDeletions
+		c.Feed, f.feed = "routine", routineDeletions
 	case form.Has("status"):
-		c.Status, f = true, statusUpdates
+		c.Feed, f.feed = "status", statusUpdates
 	}
-	c.Changes = p.complete(r.Context(), x.last(f, q.Namespace, maxChanges))
-	p.render(w, r, http.StatusOK, view{Title: "Changes", Page: "changes", Revision: revision, Query: q, Namespaces: x.namespaces(q.Namespace), Data: c})
+	c.Changes = p.list(r.Context(), f, pager{r.URL, mainList, perPage})
+	v.Query, v.Namespaces, v.Data = q, p.index.Load().namespaces(q.Namespace), c
+	p.render(w, r, http.StatusOK, v)
+}
+
+type versions struct {
+	Key     string
+	Changes listing[Change]
+}
+
+// viewOfKey is newView for a page that changes only with one key.
+func (p *Page) viewOfKey(title, page, key string) view {
+	v := p.newView(title, page)
+	v.Watched, v.Revision = key, p.index.Load().revisionOf(key)
+	return v
+}
+
+// versions lists all versions of a key.
+func (p *Page) versions(w http.ResponseWriter, r *http.Request) {
+	key := r.URL.Query().Get("key")
+	v := p.viewOfKey("Versions", "versions", key)
+	l, err := pageOfScan(pager{r.URL, mainList, perPage}, func(yield func(Change)) error {
+		return p.place.Writes(r.Context(), Scope{Key: key}, func(w Write) { yield(Change{Write: w}) })
+	})
+	if err != nil {
+		p.fail(w, r, http.StatusBadGateway, err)
+		return
+	}
+	l.Rows = p.describe(r.Context(), l.Rows)
+	v.Data = versions{key, l}
+	p.render(w, r, http.StatusOK, v)
 }
 
 type objectView struct {
 	*Object
-	Pairs     []pair
-	Unordered bool // some of Contents were deleted in a gap of the history
+	Pairs         []pair
+	Unordered     bool // some of Contents were deleted in a gap of the history
+	With, Earlier listing[Change]
 }
 
 func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 	form := r.URL.Query()
 	key := form.Get("key")
-	v := view{Page: "object", Watched: key, Revision: p.index.Load().revisionOf(key)}
+	v := p.viewOfKey("", "object", key)
 	var numbers [2]int64
 	for i, name := range []string{"revision", "against"} {
 		if text := form.Get(name); text != "" {
@@ -264,6 +313,8 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o := objectView{Object: found}
+	o.With = pageOf(pager{r.URL, "contents", perPage}, found.Contents)
+	o.Earlier = pageOf(pager{r.URL, "earlier", perPage}, found.DeletedEarlier)
 	o.Unordered = slices.ContainsFunc(found.Contents, func(c Change) bool { return c.Unseen != 0 })
 	if found.Against != 0 {
 		o.Pairs = compare(found.Before, found.After)
@@ -272,13 +323,21 @@ func (p *Page) object(w http.ResponseWriter, r *http.Request) {
 	p.render(w, r, http.StatusOK, v)
 }
 
-func (p *Page) fail(w http.ResponseWriter, r *http.Request, code int, err error) {
-	p.render(w, r, code, view{Title: http.StatusText(code), Page: "failure", Data: strings.Split(err.Error(), "\n")})
+type failure struct {
+	Lines []string
+	Key   string // that the request is about
 }
 
-// revision lets page.js poll for changes.
+func (p *Page) fail(w http.ResponseWriter, r *http.Request, code int, err error) {
+	v := p.newView(http.StatusText(code), "failure")
+	v.Data = failure{strings.Split(err.Error(), "\n"), r.URL.Query().Get("key")}
+	p.render(w, r, code, v)
+}
+
+// revision lets live.js poll for changes.
 func (p *Page) revision(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Keelson-Outages", fmt.Sprint(p.outages.Load()))
 	code := http.StatusOK
 	if p.watchErr.Load() != nil {
 		code = http.StatusBadGateway

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/base/printable"
 )
@@ -22,8 +21,22 @@ const (
 	feeds // their number
 )
 
+func feedOf(w Write) feed {
+	switch {
+	case w.Routine:
+		return routineDeletions
+	case w.Deleted:
+		return deletions
+	case w.StatusOnly:
+		return statusUpdates
+	}
+	return edits
+}
+
+func (f feed) deletes() bool { return f == deletions || f == routineDeletions }
+
 // A feed keeps maxChanges per namespace, so that one namespace cannot displace the others, and
-// maxFeed in total.
+// maxFeed in total. Page.list reads the others from the history.
 const (
 	maxChanges = 250
 	maxFeed    = 4 * maxChanges
@@ -53,18 +66,20 @@ func (x *index) record(c Change) {
 			x.emptying[c.Name] = span{from: c.Revision}
 		}
 	}
-	f := edits
-	switch {
-	case c.Routine:
-		f = routineDeletions
-	case c.Deleted:
-		f = deletions
-	case c.StatusOnly:
-		f = statusUpdates
+	f := feedOf(c.Write)
+	if in := (feedIn{f, c.Namespace}); c.Deleted && c.Revision >= x.lastDeletion[in].Revision {
+		x.lastDeletion[in] = c.Write
 	}
-	if x.recent[f] = append(x.recent[f], c); len(x.recent[f]) >= 2*maxFeed {
+	x.recent[f] = append(x.recent[f], c)
+	if len(x.recent[f]) >= 2*maxFeed {
 		x.trim(f)
 	}
+}
+
+// feedIn is the part of a feed that belongs to one namespace.
+type feedIn struct {
+	feed      feed
+	namespace string
 }
 
 // trim sorts a feed and cuts it to its capacity.
@@ -73,18 +88,27 @@ func (x *index) trim(f feed) {
 	slices.SortStableFunc(all, func(a, b Change) int { return cmp.Compare(a.Revision, b.Revision) })
 	var kept []Change
 	counts, collapsed := make(map[string]int), 0
-	for _, c := range slices.Backward(all) {
-		if x.deletedWithNamespace(c) { // these share one allowance; their namespace's page lists them all
-			if collapsed++; collapsed > maxChanges {
-				continue
+	fits := func(c Change) bool {
+		if x.deletedWithNamespace(c) { // these share one allowance
+			collapsed++
+			if collapsed > maxChanges {
+				return false
 			}
 		}
-		if counts[c.Namespace]++; counts[c.Namespace] <= maxChanges && len(kept) < maxFeed {
+		counts[c.Namespace]++
+		return counts[c.Namespace] <= maxChanges && len(kept) < maxFeed
+	}
+	for _, c := range slices.Backward(all) {
+		if fits(c) {
 			kept = append(kept, c)
+			continue
 		}
+		in := group{c.Resource, namespaceOf(c.Item)}
+		x.dropped[f][in] = max(x.dropped[f][in], c.Revision)
 	}
 	slices.Reverse(kept)
 	x.recent[f] = kept
+	maps.DeleteFunc(x.dropped[f], func(_ group, revision int64) bool { return revision <= x.compacted.Load() })
 }
 
 // describe fills in the details of the recent changes after the initial load.
@@ -97,6 +121,7 @@ func (x *index) describe(ctx context.Context, place Place) error {
 		}
 	}
 	if slices.ContainsFunc(writes, func(w Write) bool { return w.Deferred }) {
+		x.sampled = x.revision
 		for f := range feeds {
 			for i := range x.recent[f] {
 				x.recent[f][i].Deferred = true
@@ -112,70 +137,6 @@ func (x *index) describe(ctx context.Context, place Place) error {
 		described = described[copy(x.recent[f], described):]
 	}
 	return nil
-}
-
-// last returns up to n changes of a feed, the newest first. Unless namespace selects one, a
-// deleted namespace or definition stands for its objects.
-func (x *index) last(f feed, namespace string, n int) []Change {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	var found []Change
-	for _, c := range slices.Backward(x.recent[f]) {
-		if namespace == "" || namespace == namespaceOf(c.Item) {
-			found = append(found, c)
-		}
-	}
-	if namespace == "" {
-		found = x.collapse(found)
-	}
-	return found[:min(len(found), n)]
-}
-
-// complete describes the rows whose description was deferred, and marks those that are compacted.
-func (p *Page) complete(ctx context.Context, rows []Change) []Change {
-	x := p.index.Load()
-	var missing []Write
-	for _, c := range rows {
-		if _, known := x.described.Load(c.Write); c.Deferred && c.Text == "" && !known {
-			missing = append(missing, c.Write)
-		}
-	}
-	if len(missing) > 0 && p.watchErr.Load() == nil {
-		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
-		defer cancel()
-		if described, err := p.place.Describe(ctx, missing); err == nil { // otherwise the next request tries again
-			for i, c := range described {
-				x.described.Store(missing[i], c)
-			}
-		}
-	}
-	for i, c := range rows {
-		if described, ok := x.described.Load(c.Write); ok && c.Text == "" {
-			rows[i] = described.(Change)
-		}
-	}
-	return p.markCompacted(rows)
-}
-
-const describeTimeout = 30 * time.Second
-
-// markCompacted marks the rows of objects whose deletion has been compacted, and returns the rows.
-func (p *Page) markCompacted(rows []Change) []Change {
-	x, compacted := p.index.Load(), p.opt.Compacted.Load()
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	gone := make(map[string]bool)
-	for _, c := range x.allDeletions() {
-		_, exists := x.keys.Get(c.Key)
-		gone[c.Key] = !exists && c.Revision <= compacted
-	}
-	for i, c := range rows {
-		if c.Revision <= compacted {
-			rows[i].compacted = c.Deleted || gone[c.Key]
-			rows[i].Revision = 0 // this version may be gone, so links lead to the newest
-		}
-	}
-	return rows
 }
 
 // allDeletions returns the routine deletions, and then the others.
@@ -207,35 +168,48 @@ func (x *index) deletedWithDefinition(c Change) bool {
 }
 
 // collapse leaves one row for each deleted or terminating namespace, and for each deleted definition.
-func (x *index) collapse(changes []Change) (rows []Change) {
-	listed := make(map[string]bool)
-	for _, c := range changes {
-		namespace, terminating := x.terminating[c.Namespace]
-		switch {
-		case x.deletedWithNamespace(c), x.deletedWithDefinition(c):
-		case !terminating || !c.Deleted && !c.Terminating:
-			rows = append(rows, c)
-		case c.Deleted && !listed[c.Namespace]:
-			listed[c.Namespace] = true
-			if c.At.IsZero() { // a snapshot has no times of deletions
-				c.At = namespace.DeletionBegan
-			}
-			rows = append(rows, Change{Write: namespace, At: c.At, After: c.After, Until: c.Until, Text: "deletion in progress"})
+func (x *index) collapse(c Change) (row Change, shown bool) {
+	if x.deletedWithNamespace(c) || x.deletedWithDefinition(c) {
+		return c, false
+	}
+	namespace, terminating := x.terminating[c.Namespace]
+	if !terminating || !c.Deleted && !c.Terminating {
+		return c, true
+	}
+	if c.At.IsZero() { // a snapshot has no times of deletions
+		c.At = namespace.DeletionBegan
+	}
+	last := x.lastDeletion[feedIn{feedOf(c.Write), c.Namespace}]
+	row = Change{Write: namespace, At: c.At, After: c.After, Until: c.Until, Text: "deletion in progress"}
+	return row, c.Key == last.Key && c.Revision == last.Revision
+}
+
+// deletedGroups returns the groups in which objects were deleted. A Namespace is in its own namespace.
+func (x *index) deletedGroups() map[group]bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	groups := make(map[group]bool)
+	for _, f := range []feed{deletions, routineDeletions} {
+		for _, c := range x.recent[f] {
+			groups[group{c.Resource, namespaceOf(c.Item)}] = true
+		}
+		for g := range x.dropped[f] {
+			groups[g] = true
 		}
 	}
-	return rows
+	return groups
 }
 
 // namespaces returns the choices of the namespace filter, including the selected one.
 func (x *index) namespaces(selected string) []string {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
 	names := map[string]bool{selected: true}
-	for g := range x.groups {
+	for g := range x.deletedGroups() {
 		names[g.namespace] = true
 	}
-	for _, c := range x.allDeletions() {
-		names[namespaceOf(c.Item)] = true
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for g := range x.groups {
+		names[g.namespace] = true
 	}
 	// A form cannot carry control characters. Links still lead to such namespaces.
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(names)), func(name string) bool { return name == "" || printable.Line(name) != name })

@@ -105,8 +105,8 @@ func TestNoLinksToCompactedVersions(t *testing.T) {
 		{Item: write("shop", "lost", 0).Item, Revision: 5, Deleted: true}, {Item: write("shop", "recent", 0).Item, Revision: 6, Deleted: true},
 	}}, Options{}).enter()
 	b.page.opt.Compacted.Store(5)
-	b.has("/changes", `recent"><span`, `!lost"><span`, "stuck&amp;revision=0#contents")
-	b.has("/changes?deleted", `recent"><span`, `!lost"><span`)
+	b.has("/changes", "recent&amp;revision=0", ">lost<", "!lost&amp;revision", `stuck&amp;revision=0">list its contents`)
+	b.has("/changes?deleted", "recent&amp;revision=6", ">lost<", "!lost&amp;revision")
 }
 
 func TestBackupsOfCluster(t *testing.T) {

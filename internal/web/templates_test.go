@@ -17,8 +17,8 @@ func TestTemplatesMatchStandardLibrary(t *testing.T) {
 	z := zoneOf(httptest.NewRequest(http.MethodGet, "/", nil))
 	standard := template.Must(template.New("").Funcs(templateFuncs(z)).ParseFS(assets, "assets/*.html"))
 	pages := map[string]any{
-		"overview": overview{}, "objects": list{}, "changes": changes{}, "timeline": timelineView{}, "object": objectView{},
-		"failure": []string{},
+		"overview": overview{}, "objects": objects{}, "changes": changes{}, "timeline": timelineView{}, "object": objectView{},
+		"versions": versions{}, "failure": failure{},
 	}
 	for page, data := range pages {
 		random := rand.New(rand.NewPCG(1, 2))

@@ -70,83 +70,127 @@ type Activity struct {
 	Times []int64 // of each change, in Unix seconds
 }
 
-const routineRows = 20
+// timelineResult is the answer to a query.
+type timelineResult struct {
+	TimelineQuery
+	Found   *Timeline // empty if there is a Problem
+	Problem string
+}
+
+func (p *Page) readTimeline(ctx context.Context, q TimelineQuery) timelineResult {
+	found, err := p.opt.History.Timeline(ctx, q)
+	if err != nil {
+		return timelineResult{q, new(Timeline), err.Error()}
+	}
+	return timelineResult{q, found, ""}
+}
 
 type timelineView struct {
 	TimelineQuery
-	Live    bool
 	Found   *Timeline
 	Problem string
+	Live    bool
 	Writers []string
 	Chart   *chart
 
-	Operations []Operation
-	Warnings   []Warning
-	Routine    []Change
-
-	MoreOperations, MoreWarnings, MoreRoutine int
+	Operations listing[operationView]
+	Warnings   listing[Warning]
+	Routine    listing[Change]
+	Paged      string // the page of operations that links keep
+	OpenList   bool   // the reader is paging through Routine
 }
 
-// Link returns the address of this page with another moment, and in a namespace if none is selected.
-func (v timelineView) Link(namespace, name string, moment any) string {
-	form := url.Values{"namespace": {cmp.Or(v.Namespace, namespace)}, "by": {v.By}, "since": {v.Since}, "until": {v.Until}, name: {fmt.Sprint(moment)}}
-	return "changes?" + form.Encode()
+type operationView struct {
+	Operation
+	Listed   listing[Change]
+	OpenList bool // the reader is paging through Listed
+	Selected bool // the plan is about this operation, or starts with it
 }
 
-// Before is Link for the moment before an operation.
-func (v timelineView) Before(op Operation) string {
-	namespace := namespaceOf(op.Item)
-	if slices.ContainsFunc(op.Objects, func(c Change) bool { return namespaceOf(c.Item) != namespace }) {
-		namespace = ""
+// Link returns the address of the plan for a moment or operation. It keeps the filters, so the plan covers what the page shows.
+func (v timelineView) Link(name string, value any) string {
+	form := url.Values{"namespace": {v.Namespace}, "by": {v.By}, "since": {v.Since}, "until": {v.Until}}
+	if v.Paged != "" {
+		form.Set("operations", v.Paged)
 	}
-	return v.Link(namespace, "revision", cmp.Or(op.Unseen, op.Revision-1))
+	if name == "" {
+		return "changes?" + form.Encode()
+	}
+	form.Set(name, fmt.Sprint(value))
+	return "changes?" + form.Encode() + "#undo"
 }
 
-// Listed returns as many objects of an operation as the page shows.
-func (timelineView) Listed(op Operation) []Change { return op.Objects[:min(len(op.Objects), perPage)] }
+// Without returns the address of the same plan without the filter "namespace" or "by".
+func (v timelineView) Without(filter string) string {
+	if filter == "by" {
+		v.By = ""
+	} else {
+		v.Namespace = ""
+	}
+	v.Paged = ""
+	switch {
+	case v.At != "":
+		return v.Link("at", v.At)
+	case v.Operation != "":
+		return v.Link("operation", v.Operation)
+	}
+	return v.Link("revision", v.Revision)
+}
+
+// before returns the last revision before an operation.
+func before(op Operation) int64 { return cmp.Or(op.Unseen, op.Revision-1) }
 
 func (p *Page) timeline(w http.ResponseWriter, r *http.Request) {
 	get := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
-	q := TimelineQuery{get("namespace"), get("by"), get("since"), get("until"), get("at"), get("revision"), get("operation"), zoneOf(r).location}
-	v, code := p.readTimeline(r.Context(), q, maxChanges), http.StatusOK
+	q := TimelineQuery{
+		Namespace: get("namespace"), By: get("by"), Since: get("since"), Until: get("until"),
+		At: get("at"), Revision: get("revision"), Operation: get("operation"), Zone: zoneOf(r).location,
+	}
+	page := p.newView("Changes", "timeline")
+	v, code := p.viewTimeline(r, p.readTimeline(r.Context(), q), perPage), http.StatusOK
 	if v.Problem != "" {
 		code = http.StatusUnprocessableEntity
 	}
-	v.Chart = chartOf(v.Found, q.Zone)
-	p.render(w, r, code, view{Title: "Changes", Page: "timeline", Query: query{Namespace: v.Namespace}, Namespaces: p.index.Load().namespaces(v.Namespace), Data: v})
+	v.Paged = get("operations")
+	page.Still, page.Query, page.Namespaces, page.Data = true, query{Namespace: v.Namespace}, p.index.Load().namespaces(v.Namespace), v
+	p.render(w, r, code, page)
 }
 
-// readTimeline returns a view with at most this many operations, and without a chart.
-func (p *Page) readTimeline(ctx context.Context, q TimelineQuery, rows int) timelineView {
-	found, err := p.opt.History.Timeline(ctx, q)
-	if err != nil {
-		return timelineView{TimelineQuery: q, Found: new(Timeline), Problem: err.Error()}
+// viewTimeline returns the requested pages of a timeline's lists. A page has size operations.
+func (p *Page) viewTimeline(r *http.Request, result timelineResult, size int) timelineView {
+	found := result.Found
+	v := timelineView{TimelineQuery: result.TimelineQuery, Found: found, Problem: result.Problem, Live: p.opt.Live}
+	var (
+		operations []operationView
+		routine    []Change
+	)
+	for _, op := range found.Operations {
+		operations = append(operations, operationView{Operation: op})
 	}
-	v := timelineView{TimelineQuery: q, Live: p.opt.Live, Found: found, Operations: found.Operations}
 	writers := make(map[string]bool)
 	for _, a := range found.Activities {
 		for name := range strings.FieldsFuncSeq(cmp.Or(a.By, "unknown"), func(r rune) bool { return strings.ContainsRune(",()", r) }) {
 			writers[strings.TrimSpace(name)] = true
 		}
 		if a.Routine {
-			v.Routine = append(v.Routine, a.Change)
+			a.Revision = 0 // the row stands for many versions, so it links to the newest
+			routine = append(routine, a.Change)
 		} else if found.Operations == nil {
 			op := Operation{Change: a.Change, Details: a.Text, Objects: []Change{a.Change}}
 			op.Text = a.Title()
-			v.Operations = append(v.Operations, op)
+			operations = append(operations, operationView{Operation: op})
 		}
 	}
-	v.Writers, v.MoreRoutine = slices.Sorted(maps.Keys(writers)), max(len(v.Routine)-routineRows, 0)
-	v.Routine = v.Routine[:len(v.Routine)-v.MoreRoutine]
-	v.Operations, v.MoreOperations = newest(v.Operations, rows)
-	v.Warnings, v.MoreWarnings = newest(found.Warnings, rows/2)
+	v.Writers, v.Chart = slices.Sorted(maps.Keys(writers)), chartOf(found, zoneOf(r).location)
+	v.Warnings = pageOf(pager{r.URL, "warnings", shortPage}, reversed(found.Warnings))
+	controllers := pager{r.URL, "controllers", size}
+	v.Routine, v.OpenList = pageOf(controllers, routine), controllers.requested() > 0
+	v.Operations = pageOf(pager{r.URL, "operations", size}, reversed(operations))
+	for i := range v.Operations.Rows {
+		op := &v.Operations.Rows[i]
+		objects := pager{r.URL, fmt.Sprint("operation-", op.Revision), perPage}
+		op.Listed, op.OpenList = pageOf(objects, op.Objects), objects.requested() > 0
+		op.Selected = v.Operation == fmt.Sprint(op.Revision) || v.Revision == fmt.Sprint(before(op.Operation))
+	}
 	return v
-}
-
-// newest returns the last n items in reverse order, and the number of the others.
-func newest[T any](all []T, n int) (_ []T, others int) {
-	others = max(len(all)-n, 0)
-	all = slices.Clone(all[others:])
-	slices.Reverse(all)
-	return all, others
 }

@@ -1,11 +1,12 @@
 // Package web serves a read-only view of a store to a browser.
 //
 // It keeps an index of keys and sizes in memory, and fetches values from the [Place] on
-// demand. Pages are rendered on the server. JavaScript only adds keyboard shortcuts, live
-// updates and incremental search, and reports the time zone.
+// demand. Lists of changes come from a bounded cache, and from the history where that has a hole.
+// Pages are rendered on the server. JavaScript only adds keyboard shortcuts, live updates and
+// incremental search, and reports the time zone.
 //
 // Invariant: stored data is always rendered as text. A copy of html/template escapes it,
-// printable reveals control characters, and the content security policy allows only page.js.
+// printable reveals control characters, and the content security policy allows only its own scripts.
 package web
 
 import (
@@ -18,6 +19,8 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
 )
+
+var errOutage = errors.New("the server does not answer")
 
 // ErrNotFound means that the key, or the requested version of it, does not exist.
 var ErrNotFound = errors.New("not found")
@@ -123,11 +126,23 @@ type Health struct {
 	Rows [][2]string
 }
 
+// Scope selects writes in the history.
+type Scope struct {
+	Key       string          // empty for all keys
+	Match     func(Item) bool // nil accepts all
+	Deletions bool            // other writes are not needed
+	After     int64           // only later revisions
+}
+
 // Place is the source of the page's data. Its methods may be called concurrently.
 type Place interface {
-	// Load calls fn with every stored version, each key's in order, and returns the newest
-	// revision.
+	// Load calls fn with the stored versions, each key's in order, and returns the newest revision.
+	// If the history is long, it omits most edits and status updates, and sets Deferred.
 	Load(ctx context.Context, fn func(Write)) (revision int64, err error)
+
+	// Writes calls fn with every stored write in the scope, the oldest first. All are Deferred.
+	// fn must not call the Place.
+	Writes(ctx context.Context, s Scope, fn func(Write)) error
 
 	// Describe returns what the writes changed, where that is still known.
 	Describe(ctx context.Context, writes []Write) ([]Change, error)
@@ -174,6 +189,7 @@ type Page struct {
 	nodes    atomic.Pointer[[]Node]
 	latest   *latest
 	watchErr atomic.Pointer[string] // why the watch is down; nil if it works
+	outages  atomic.Int64           // how many have ended
 }
 
 // New loads place and returns its Page.
@@ -195,15 +211,15 @@ func New(ctx context.Context, place Place, opt Options) (*Page, error) {
 }
 
 func (p *Page) load(ctx context.Context) error {
-	x := newIndex()
+	x := newIndex(p.opt.Compacted)
 	revision, err := p.place.Load(ctx, x.load)
 	if err != nil {
 		return err
 	}
+	x.revision = max(x.revision, revision)
 	if err := x.describe(ctx, p.place); err != nil {
 		return err
 	}
-	x.revision = max(x.revision, revision)
 	p.index.Store(x)
 	return nil
 }
@@ -238,5 +254,6 @@ func (p *Page) Run(ctx context.Context) {
 			return
 		}
 		p.watchErr.Store(nil)
+		p.outages.Add(1)
 	}
 }

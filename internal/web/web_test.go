@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/net/html"
@@ -18,6 +20,9 @@ type store struct {
 	writes []Write
 	text   string
 	after  []Change // come when the page follows it
+
+	scans      atomic.Int64 // calls of Writes
+	unreadable error        // their result
 }
 
 func (s *store) Load(_ context.Context, fn func(Write)) (revision int64, err error) {
@@ -26,6 +31,18 @@ func (s *store) Load(_ context.Context, fn func(Write)) (revision int64, err err
 		revision = w.Revision
 	}
 	return revision, nil
+}
+
+func (s *store) Writes(_ context.Context, scope Scope, fn func(Write)) error {
+	s.scans.Add(1)
+	for _, w := range s.writes {
+		matches := scope.Match == nil || scope.Match(w.Item)
+		if matches && w.Revision > scope.After && cmp.Or(scope.Key, w.Key) == w.Key {
+			w.Deferred = true
+			fn(w)
+		}
+	}
+	return s.unreadable
 }
 
 func (s *store) Describe(_ context.Context, writes []Write) ([]Change, error) {
@@ -267,7 +284,7 @@ func TestHostile(t *testing.T) {
 }
 
 func TestSearch(t *testing.T) {
-	x := newIndex()
+	x := newIndex(new(atomic.Int64))
 	pod := Write{Item: Item{Key: "/registry/pods/shop/web", Resource: "pods", Kind: "pod", Namespace: "shop", Name: "web"}, Revision: 9, Size: 1}
 	for _, w := range []Write{
 		write("other", "web", 2), write("shop", "web-2", 3), write("shop", "my-web", 4), write("webs", "db", 5), write("", "/config/web", 6), write("shop", "db", 7), pod,
@@ -331,7 +348,7 @@ func TestFollow(t *testing.T) {
 	if _, body := b.get("/changes", nil); !strings.Contains(body, ">new<") || !strings.Contains(body, "created") {
 		t.Errorf("the new one is not among the changes:\n%s", body)
 	}
-	if _, body := b.get("/objects?q=web-000", nil); !strings.Contains(body, "No objects found") || !strings.Contains(body, "deleted") {
+	if _, body := b.get("/objects?q=web-000", nil); strings.Contains(body, "No objects found") || !strings.Contains(body, ">web-000<") {
 		t.Errorf("what was deleted is not found as that:\n%s", body)
 	}
 }

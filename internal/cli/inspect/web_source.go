@@ -119,6 +119,11 @@ func (s *webSource) Load(ctx context.Context, fn func(web.Write)) (revision int6
 	return revision, err
 }
 
+// Writes implements web.Place.
+func (s *webSource) Writes(ctx context.Context, scope web.Scope, fn func(web.Write)) error {
+	return s.withReader(ctx, func(all *source.Reader) error { return webdata.Writes(ctx, all.Store, scope, fn) })
+}
+
 // Describe implements web.Place.
 func (s *webSource) Describe(ctx context.Context, writes []web.Write) (changes []web.Change, err error) {
 	err = s.withReader(ctx, func(all *source.Reader) (err error) {

@@ -43,6 +43,12 @@ func (v *Visitor) Get(path string) string {
 // GetStatus is Get for a page with another status.
 func (v *Visitor) GetStatus(path string, status int) string {
 	v.t.Helper()
+	return html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(v.HTML(path, status), ""))
+}
+
+// HTML returns the markup of a page, which must have this status.
+func (v *Visitor) HTML(path string, status int) string {
+	v.t.Helper()
 	resp, err := v.Client.Get(v.page + path)
 	testaid.Must(v.t, err)
 	defer func() { _ = resp.Body.Close() }()
@@ -51,7 +57,7 @@ func (v *Visitor) GetStatus(path string, status int) string {
 	if resp.StatusCode != status {
 		v.t.Errorf("%s: %s: %s", path, resp.Status, body)
 	}
-	return html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(string(body), ""))
+	return string(body)
 }
 
 // Visit starts keelson web, which ends with the test, and uses the address that it prints.

@@ -31,6 +31,29 @@ func Load(ctx context.Context, o *query.Store, fn func(web.Write)) error {
 	})
 }
 
+// Writes calls fn with the writes in a scope; see web.Place.
+func Writes(ctx context.Context, o *query.Store, s web.Scope, fn func(web.Write)) error {
+	selection := past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true, Pick: past.PickIndex, After: s.After}
+	if s.Key != "" {
+		selection.Ranges = []past.Range{past.Key(s.Key)}
+	}
+	if s.Deletions {
+		selection.Pick = past.PickDeletions
+	}
+	if s.Match != nil {
+		selection.Match = func(key []byte) bool { return s.Match(writeOf(o, o.ParseKey(&past.Version{Key: key})).Item) }
+	}
+	return o.Versions(ctx, selection, func(v *past.Version) error {
+		if v.Revision <= s.After || s.Deletions && !v.Deleted { // a source without an index sends them anyway
+			return nil
+		}
+		w := classify(o, o.ParseKey(v))
+		w.Deferred = true
+		fn(w)
+		return ctx.Err()
+	})
+}
+
 // Describe returns what the writes changed. It reads the history, because only that has the write times.
 func Describe(ctx context.Context, all *query.Store, writes []web.Write) ([]web.Change, error) {
 	changes := make([]web.Change, len(writes))

@@ -17,7 +17,11 @@ import (
 
 // Object returns the page of a key; see web.Place. sourceFlags make a command read the same store.
 func Object(ctx context.Context, all *query.Store, key string, revision, against int64, sourceFlags string) (*web.Object, error) {
-	versions, omitted, err := latestVersions(ctx, all, key, revision, against)
+	pinned, err := neighbors(ctx, all, key, revision)
+	if err != nil {
+		return nil, err
+	}
+	versions, omitted, err := latestVersions(ctx, all, key, append(pinned, against))
 	if err != nil {
 		return nil, err
 	}
@@ -31,8 +35,7 @@ func Object(ctx context.Context, all *query.Store, key string, revision, against
 		shown = versionAt(versions, revision)
 	}
 	if shown < 0 {
-		return nil, fmt.Errorf("%w: revision %d of %s is not among its latest versions; keelson log lists all stored versions",
-			web.ErrNotFound, revision, key)
+		return nil, fmt.Errorf("%w: revision %d of %s is not stored; it may be compacted", web.ErrNotFound, revision, key)
 	}
 	restored := undelete.LastIntact(all, versions, shown)
 	o := &web.Object{More: omitted, Command: command(versions[restored], undelete.Suggest(all, versions, restored), sourceFlags)}
@@ -41,9 +44,7 @@ func Object(ctx context.Context, all *query.Store, key string, revision, against
 		if i == shown {
 			o.Item, o.Shown = c.Item, c
 		}
-		if i > 0 || !omitted || !e.Deleted { // the content of that deletion is among the omitted versions
-			o.Changes = append(o.Changes, c)
-		}
+		o.Changes = append(o.Changes, c)
 	}
 	slices.Reverse(o.Changes)
 	if o.Resource == "namespaces" && (o.Shown.Deleted || o.Shown.Terminating) {
@@ -141,9 +142,29 @@ const (
 	maxStatusUpdates = 5
 )
 
-// latestVersions returns the latest versions of a key, the oldest first. It omits older status
-// updates, except those at the pinned revisions and those that were deleted.
-func latestVersions(ctx context.Context, o *query.Store, key string, pinned ...int64) (versions []*query.Entry, omitted bool, err error) {
+// pinnedBefore is how many versions before a chosen one the page shows.
+const pinnedBefore = 5
+
+// neighbors returns a revision of a key with those around it, which its diff and its command need.
+func neighbors(ctx context.Context, o *query.Store, key string, revision int64) (revisions []int64, err error) {
+	if revision == 0 {
+		return nil, nil
+	}
+	var next int64
+	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{past.Key(key)}, Pick: past.PickIndex}, func(v *past.Version) error {
+		if v.Revision > revision {
+			next = cmp.Or(next, v.Revision)
+		} else {
+			revisions = append(revisions[max(len(revisions)-pinnedBefore, 0):], v.Revision)
+		}
+		return nil
+	})
+	return append(revisions, next), err
+}
+
+// latestVersions returns the latest versions of a key and those at the pinned revisions, the oldest first. It omits older
+// status updates, except those that were deleted.
+func latestVersions(ctx context.Context, o *query.Store, key string, pinned []int64) (versions []*query.Entry, omitted bool, err error) {
 	var updates []*query.Entry // that may be omitted
 	managers := o.NewManagerHistory()
 	slices.Sort(pinned)
@@ -161,12 +182,14 @@ func latestVersions(ctx context.Context, o *query.Store, key string, pinned ...i
 		if classify(o, e).StatusOnly && !slices.Contains(pinned, e.Revision) {
 			updates = append(updates, e)
 		}
-		if versions = append(versions, e); len(updates) > maxStatusUpdates {
+		versions = append(versions, e)
+		if len(updates) > maxStatusUpdates {
 			versions = slices.DeleteFunc(versions, func(old *query.Entry) bool { return old == updates[0] })
 			updates, omitted = updates[1:], true
 		}
 		if len(versions) > maxVersions {
-			versions, omitted = versions[1:], true
+			oldest := slices.IndexFunc(versions, func(old *query.Entry) bool { return !slices.Contains(pinned, old.Revision) })
+			versions, omitted = slices.Delete(versions, oldest, oldest+1), true
 		}
 		return nil
 	})
