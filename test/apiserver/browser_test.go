@@ -2,14 +2,12 @@ package apiserver
 
 import (
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/test/harness"
 )
 
 // TestBrowser follows an incident through the web UI, from the overview to the undo. Its screenshot plan-light.png is docs/web.png.
@@ -27,18 +25,11 @@ func TestBrowser(t *testing.T) {
 	}
 	i.await("k get events | grep 'exceeded quota'")
 
-	web := harness.StartProcess(t, filepath.Dir(auditLog), "web", "env", "ETCDCTL_ENDPOINTS="+i.backend.Endpoint,
-		harness.KeelsonBinary(t), "web", "--listen=127.0.0.1:0", "--audit-log=audit.log")
-	var address string
-	harness.Eventually(t, "keelson web prints its address", func() bool {
-		address = regexp.MustCompile(`http://.*token.*`).FindString(web.LogTail(10))
-		return address != ""
-	})
 	zone, err := time.LoadLocation("Asia/Kolkata")
 	testaid.Must(t, err)
 	b := startBrowser(t)
 	b.emulate("setTimezoneOverride", params{"timezoneId": zone.String()})
-	b.post("/url", params{"url": address}, nil)
+	b.login(filepath.Dir(auditLog), i.backend.Endpoint, "--audit-log=audit.log")
 
 	created, err := time.Parse(time.RFC3339, i.run("field quota/pods metadata.creationTimestamp"))
 	testaid.Must(t, err)
@@ -54,7 +45,7 @@ func TestBrowser(t *testing.T) {
 	b.shows(".pairs", "image: cache:1.28", "image: cache:1.29")
 	b.inEachLook("object", func() { b.shows(".versions", "ci/deployer (helm)") })
 
-	b.value("location.assign('changes?namespace=shop&since=" + began.In(zone).Format(time.DateTime) + "')")
+	b.open("changes?namespace=shop&since=" + began.In(zone).Format(time.DateTime))
 	b.shows(".operations", "helm upgraded", "~helm installed")
 	b.click("//li[contains(b, 'quota')]//a[.='undo from here']")
 	b.shows(".plan", "Back to revision", "configmap/settings -n shop\n(deleted by alice at", "spec.replicas: 6 → 2", created.In(zone).Format("at 15:04:05"))

@@ -71,6 +71,10 @@ func (b *browser) emulate(command string, p params) {
 	b.post("/goog/cdp/execute", params{"cmd": "Emulation." + command, "params": p}, nil)
 }
 
+func (b *browser) resize(width, height int) {
+	b.emulate("setDeviceMetricsOverride", params{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false})
+}
+
 // value evaluates an expression, in which $ finds an element. It returns the error of a page that is still loading as text.
 func (b *browser) value(expression string) (text string) {
 	script := "const $ = (s) => document.querySelector(s); return String(" + expression + ")"
@@ -95,7 +99,67 @@ func (b *browser) shows(selector string, want ...string) {
 	})
 }
 
-// click retries, because a live page replaces its elements.
+// is waits until an expression has a value.
+func (b *browser) is(expression, want string) {
+	b.t.Helper()
+	var got string
+	defer func() {
+		if got != want {
+			b.t.Logf("it is %q", got)
+		}
+	}()
+	harness.Eventually(b.t, fmt.Sprintf("%s is %q", expression, want), func() bool {
+		got = b.value(expression)
+		return got == want
+	})
+}
+
+// open loads a page of the web UI.
+func (b *browser) open(page string) {
+	b.t.Helper()
+	b.post("/url", params{"url": b.value(fmt.Sprintf("new URL(%q, location)", page))}, nil)
+}
+
+// WebDriver's codes for keys.
+const (
+	keyTab    = "\ue004"
+	keyEnter  = "\ue007"
+	keyEscape = "\ue00c"
+	keyLeft   = "\ue012"
+	keyRight  = "\ue014"
+	keyDown   = "\ue015"
+)
+
+// press types keys wherever the focus is.
+func (b *browser) press(keys string) {
+	b.t.Helper()
+	b.is("document.readyState", "complete") // the text appears before the scripts have run
+	var actions []params
+	for _, key := range keys {
+		actions = append(actions, params{"type": "keyDown", "value": string(key)}, params{"type": "keyUp", "value": string(key)})
+	}
+	b.post("/actions", params{"actions": []params{{"type": "key", "id": "keyboard", "actions": actions}}}, nil)
+}
+
+// onScreen waits until the middle of each element is in the window, and not covered.
+func (b *browser) onScreen(selectors ...string) {
+	b.t.Helper()
+	const seen = "((e, r = e.getBoundingClientRect()) => e.contains(document.elementFromPoint(r.x + r.width / 2, r.y + r.height / 2)))"
+	for _, selector := range selectors {
+		b.is(seen+"($('"+selector+"'))", "true")
+	}
+}
+
+// screenshot saves a picture into $KEELSON_SCREENSHOTS, if that is set.
+func (b *browser) screenshot(name string) {
+	if dir := os.Getenv("KEELSON_SCREENSHOTS"); dir != "" {
+		var image []byte
+		testaid.Must(b.t, b.try(http.MethodGet, "/screenshot", nil, &image))
+		testaid.Must(b.t, os.WriteFile(filepath.Join(dir, name+".png"), image, 0o600))
+	}
+}
+
+// click retries, because the page may still be loading.
 func (b *browser) click(xpath string) {
 	b.t.Helper()
 	harness.Eventually(b.t, "a click on "+xpath, func() bool {
@@ -108,24 +172,21 @@ func (b *browser) click(xpath string) {
 	})
 }
 
-// inEachLook calls check in light and dark mode and on a phone, and saves screenshots into $KEELSON_SCREENSHOTS.
+// inEachLook calls check in light and dark mode and on a phone, and saves screenshots.
 func (b *browser) inEachLook(page string, check func()) {
 	b.t.Helper()
 	for _, look := range []struct {
 		name, scheme  string
 		width, height int
-	}{{"phone", "light", 375, 1700}, {"dark", "dark", 1280, 1070}, {"light", "light", 1280, 1070}} {
-		b.emulate("setDeviceMetricsOverride", params{"width": look.width, "height": look.height, "deviceScaleFactor": 1, "mobile": false})
+	}{{"phone", "light", 375, 1700}, {"dark", "dark", 1280, 1140}, {"light", "light", 1280, 1140}} {
+		b.resize(look.width, look.height)
 		b.emulate("setEmulatedMedia", params{"features": []params{{"name": "prefers-color-scheme", "value": look.scheme}}})
 		const cutOff = "[...document.querySelectorAll('main *')].filter((e) => e.getBoundingClientRect().right > innerWidth).map((e) => e.outerHTML)"
 		if found := b.value(cutOff); found != "" {
 			b.t.Errorf("%s, %s: this is cut off: %.300s", page, look.name, found)
 		}
 		check()
-		if dir := os.Getenv("KEELSON_SCREENSHOTS"); dir != "" {
-			var image []byte
-			testaid.Must(b.t, b.try(http.MethodGet, "/screenshot", nil, &image))
-			testaid.Must(b.t, os.WriteFile(filepath.Join(dir, page+"-"+look.name+".png"), image, 0o600))
-		}
+		b.value("scrollTo(0, 0)")
+		b.screenshot(page + "-" + look.name)
 	}
 }
