@@ -1,18 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
+	"path"
 
 	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
-var errUnsupported = errors.New("the demo's stand-in for the API server supports only what undo and undelete need")
+var errUnsupported = errors.New("the demo's stand-in for the API server supports only undo, undelete and kubectl replace")
 
-// api serves the part of the Kubernetes API that undo and undelete need for the story's objects.
+// api serves the part of the Kubernetes API that keelson's commands and kubectl replace need for the story's objects.
 func (c *cluster) api() http.Handler {
 	mux := http.NewServeMux()
 	handle := func(pattern string, answer func(*http.Request) (map[string]any, error)) {
@@ -30,7 +32,9 @@ func (c *cluster) api() http.Handler {
 		})
 	}
 	handle("/", func(*http.Request) (map[string]any, error) { return nil, errUnsupported })
-	handle("/api", discover)
+	handle("/api", func(*http.Request) (map[string]any, error) { return map[string]any{"versions": []string{"v1"}}, nil })
+	handle("/apis", groups)
+	mux.HandleFunc("/openapi/v2", func(http.ResponseWriter, *http.Request) {}) // kubectl validates against this empty schema
 	for _, base := range []string{"/api/v1", "/apis/{group}/v1"} {
 		handle(base, discover)
 		for _, collection := range []string{base + "/{kind}", base + "/namespaces/{namespace}/{kind}"} {
@@ -44,6 +48,12 @@ func (c *cluster) api() http.Handler {
 	return mux
 }
 
+// groups lists the one named group that the story uses.
+func groups(*http.Request) (map[string]any, error) {
+	version := map[string]any{"groupVersion": "apps/v1", "version": "v1"}
+	return map[string]any{"groups": []any{map[string]any{"name": "apps", "versions": []any{version}, "preferredVersion": version}}}, nil
+}
+
 func discover(r *http.Request) (map[string]any, error) {
 	var all []any
 	for _, kind := range object.Resources() {
@@ -51,11 +61,15 @@ func discover(r *http.Request) (map[string]any, error) {
 			all = append(all, map[string]any{"name": kind.Name, "kind": kind.Kind, "namespaced": kind.Namespaced})
 		}
 	}
-	return map[string]any{"resources": all}, nil
+	return map[string]any{"groupVersion": path.Join(r.PathValue("group"), "v1"), "resources": all}, nil
 }
 
 func requestedKey(r *http.Request) string {
 	return keyOf(r.PathValue("kind"), r.PathValue("namespace"), r.PathValue("name"))
+}
+
+func clientOf(r *http.Request) client {
+	return client{"demo", cmp.Or(r.URL.Query().Get("fieldManager"), "keelson")}
 }
 
 func (c *cluster) read(r *http.Request) (map[string]any, error) {
@@ -89,13 +103,12 @@ func (c *cluster) save(r *http.Request, o map[string]any) (map[string]any, error
 	if r.URL.Query().Has("dryRun") {
 		return o, nil
 	}
-	return o, c.put(r.Context(), r.URL.Query().Get("fieldManager"), o)
+	return o, c.put(r.Context(), clientOf(r), o)
 }
 
 func (c *cluster) remove(r *http.Request) (map[string]any, error) {
-	o, err := c.read(r)
-	if err == nil && !r.URL.Query().Has("dryRun") {
-		_, err = c.store.Delete(r.Context(), requestedKey(r))
+	if r.URL.Query().Has("dryRun") {
+		return c.read(r)
 	}
-	return o, err
+	return c.delete(r.Context(), clientOf(r), requestedKey(r))
 }

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"path"
 	"reflect"
 	"slices"
@@ -20,12 +22,28 @@ import (
 // cluster stores objects roughly as kube-apiserver does. It validates nothing, and has no controllers.
 type cluster struct {
 	store  *clientv3.Client
+	audit  io.Writer    // receives one line for each write
 	behind atomic.Int64 // the duration by which its clock is set back
 }
 
 func (c *cluster) now() time.Time { return time.Now().Add(-time.Duration(c.behind.Load())) }
 
 func (c *cluster) setClock(t time.Time) { c.behind.Store(int64(time.Since(t))) }
+
+// client is the sender of a request.
+type client struct{ user, program string }
+
+// log adds a request that has just succeeded to the audit log.
+func (c *cluster) log(by client, verb string, o map[string]any) error {
+	r, _ := object.FindResource(nested.String(o, "kind"))
+	meta, now := nested.Map(o, "metadata"), c.now()
+	ref := map[string]any{"apiGroup": r.Group, "resource": r.Name, "namespace": meta["namespace"], "name": meta["name"]}
+	return json.NewEncoder(c.audit).Encode(map[string]any{
+		"auditID": rand.Text(), "stage": "ResponseComplete", "verb": verb, "userAgent": by.program,
+		"user": map[string]any{"username": by.user}, "objectRef": ref, "responseStatus": map[string]any{"code": http.StatusOK},
+		"requestReceivedTimestamp": now.Add(-time.Second), "stageTimestamp": now,
+	})
+}
 
 // keyOf takes any name of a built-in kind.
 func keyOf(kind, namespace, name string) string {
@@ -47,7 +65,7 @@ func (c *cluster) get(ctx context.Context, key string) (o map[string]any, _ erro
 }
 
 // put completes an object's metadata, and stores it.
-func (c *cluster) put(ctx context.Context, manager string, o map[string]any) error {
+func (c *cluster) put(ctx context.Context, by client, o map[string]any) error {
 	meta, now := nested.Map(o, "metadata"), c.now().UTC().Format(time.RFC3339)
 	key := keyOf(nested.String(o, "kind"), nested.String(meta, "namespace"), nested.String(meta, "name"))
 	old, err := c.get(ctx, key)
@@ -64,10 +82,11 @@ func (c *cluster) put(ctx context.Context, manager string, o map[string]any) err
 	delete(meta, "resourceVersion")
 	if fields := changedFields(old, o); len(fields) > 0 {
 		entries := slices.DeleteFunc(nested.List(meta, "managedFields"), func(entry any) bool {
-			return nested.String(entry, "manager") == manager && nested.String(entry, "operation") == "Update"
+			return nested.String(entry, "manager") == by.program && nested.String(entry, "operation") == "Update"
 		})
 		meta["managedFields"] = append(entries, map[string]any{
-			"manager": manager, "operation": "Update", "apiVersion": o["apiVersion"], "time": now, "fieldsType": "FieldsV1", "fieldsV1": fields,
+			"manager": by.program, "operation": "Update", "apiVersion": o["apiVersion"], "time": now,
+			"fieldsType": "FieldsV1", "fieldsV1": fields,
 		})
 	}
 	value, err := json.Marshal(o)
@@ -75,10 +94,26 @@ func (c *cluster) put(ctx context.Context, manager string, o map[string]any) err
 		return err
 	}
 	stored, err := c.store.Put(ctx, key, string(value))
-	if err == nil {
-		meta["resourceVersion"] = fmt.Sprint(stored.Header.Revision)
+	if err != nil {
+		return err
 	}
-	return err
+	meta["resourceVersion"] = fmt.Sprint(stored.Header.Revision)
+	if old == nil {
+		return c.log(by, "create", o)
+	}
+	return c.log(by, "update", o)
+}
+
+// delete returns the deleted object, or nil if there is none.
+func (c *cluster) delete(ctx context.Context, by client, key string) (map[string]any, error) {
+	o, err := c.get(ctx, key)
+	if o == nil {
+		return nil, err
+	}
+	if _, err := c.store.Delete(ctx, key); err != nil {
+		return nil, err
+	}
+	return o, c.log(by, "delete", o)
 }
 
 // changedFields returns a set in the form of managedFields, without the metadata.

@@ -25,7 +25,8 @@ import (
 const welcome = `
 keelson is running on a temporary store. All of its data is made up: a few
 minutes ago, somebody broke the namespace shop. A small stand-in plays the API
-server, so use keelson get in place of kubectl. Nothing touches a real cluster.
+server, so use keelson get in place of kubectl get. Nothing touches a real
+cluster.
 
 Open the web UI (the address works in one browser):
 
@@ -36,9 +37,9 @@ In a new terminal, point keelson at the demo:
 
 Then see what happened, compare, and take it back:
 
-  keelson log -A --since=1h --summary
+  keelson log -A --since=1h --summary --audit-log=$AUDIT_LOG
   keelson diff -n shop --since=%[3]s
-  keelson undo -n shop --since=%[3]s
+  keelson undo -n shop --since=%[3]s --audit-log=$AUDIT_LOG
 
 Press Ctrl-C here to stop the demo and delete its data.
 `
@@ -50,7 +51,7 @@ users: [{name: demo, user: {}}]
 `
 
 // shellSettings override all variables that could select a real cluster.
-const shellSettings = `export PATH=%s:"$PATH" KUBECONFIG=%s ETCDCTL_ENDPOINTS=%s
+const shellSettings = `export PATH=%s:"$PATH" KUBECONFIG=%s ETCDCTL_ENDPOINTS=%s AUDIT_LOG=%s
 export KEELSON_FROM= ETCDCTL_CACERT= ETCDCTL_CERT= ETCDCTL_KEY= ETCDCTL_USER= ETCDCTL_PASSWORD=
 echo 'This terminal now uses the demo. Close it when you are done.'
 `
@@ -70,7 +71,12 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	c, logger := new(cluster), logrus.New()
+	audit, err := os.Create(filepath.Join(dir, "audit.log"))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, audit.Close()) }()
+	c, logger := &cluster{audit: audit}, logrus.New()
 	logger.SetLevel(logrus.ErrorLevel)
 	c.setClock(time.Now().Add(-storyLength))
 	server, err := embed.Start(ctx, embed.Config{
@@ -101,18 +107,18 @@ func run(ctx context.Context) (err error) {
 	if err := os.WriteFile(config, fmt.Appendf(nil, kubeconfig, api.URL), 0o600); err != nil {
 		return err
 	}
-	script := fmt.Appendf(nil, shellSettings, shellquote.Word(bin), shellquote.Word(config), endpoint)
+	script := fmt.Appendf(nil, shellSettings, shellquote.Word(bin), shellquote.Word(config), endpoint, shellquote.Word(audit.Name()))
 	if err := os.WriteFile(settings, script, 0o600); err != nil {
 		return err
 	}
-	return serveWeb(ctx, filepath.Join(bin, "keelson"), endpoint, func(address string) {
+	return serveWeb(ctx, filepath.Join(bin, "keelson"), endpoint, audit.Name(), func(address string) {
 		fmt.Fprintf(os.Stdout, welcome, address, shellquote.Word(settings), incident.Format("15:04"))
 	})
 }
 
 // serveWeb runs keelson web until ctx ends, and passes the line with its address to ready.
-func serveWeb(ctx context.Context, keelson, endpoint string, ready func(address string)) error {
-	web := exec.CommandContext(ctx, keelson, "web", "--listen=127.0.0.1:0")
+func serveWeb(ctx context.Context, keelson, endpoint, auditLog string, ready func(address string)) error {
+	web := exec.CommandContext(ctx, keelson, "web", "--listen=127.0.0.1:0", "--audit-log="+auditLog)
 	web.Env, web.Stderr = []string{"ETCDCTL_ENDPOINTS=" + endpoint}, os.Stderr
 	out, err := web.StdoutPipe()
 	if err != nil {

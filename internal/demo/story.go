@@ -13,15 +13,16 @@ const storyLength = 3 * time.Hour
 
 // tellStory writes the cluster's past, and returns the minute in which the incident began.
 func tellStory(ctx context.Context, c *cluster) (incident time.Time, err error) {
-	put := func(manager, text string) {
+	put := func(by client, text string) {
 		var o map[string]any
 		if err = cmp.Or(err, json.Unmarshal([]byte(text), &o)); err == nil {
-			err = c.put(ctx, manager, o)
+			err = c.put(ctx, by, o)
 		}
 	}
-	const apply = "kubectl-client-side-apply"
-	put("kube-apiserver", namespace("kube-system"))
-	put("kube-apiserver", namespace("default"))
+	apply := client{"system:serviceaccount:ci:deployer", "kubectl-client-side-apply"}
+	apiServer, admin := client{"system:apiserver", "kube-apiserver"}, client{"kubernetes-admin", "kubectl"}
+	put(apiServer, namespace("kube-system"))
+	put(apiServer, namespace("default"))
 	put(apply, namespace("shop"))
 	put(apply, namespace("blog"))
 	put(apply, deployment("shop", "web", "web:2.4", 6))
@@ -39,9 +40,10 @@ func tellStory(ctx context.Context, c *cluster) (incident time.Time, err error) 
 	c.setClock(incident.Add(2 * time.Second))
 	put(apply, deployment("shop", "web", "web:2.4", 1))
 	c.setClock(incident.Add(39 * time.Second))
-	_, deleteErr := c.store.Delete(ctx, keyOf("configmap", "shop", "settings"))
+	_, deleteErr := c.delete(ctx, admin, keyOf("configmap", "shop", "settings"))
 	c.setClock(incident.Add(55 * time.Second))
-	put("kubelet", fmt.Sprintf(`{"apiVersion": "v1", "kind": "Event", "metadata": {"namespace": "shop", "name": "web-7d4b9-x2x8k.1"},
+	put(client{"system:node:worker-1", "kubelet"}, fmt.Sprintf(`{"apiVersion": "v1", "kind": "Event",
+		"metadata": {"namespace": "shop", "name": "web-7d4b9-x2x8k.1"},
 		"involvedObject": {"kind": "Pod", "namespace": "shop", "name": "web-7d4b9-x2x8k"}, "type": "Warning", "reason": "Failed",
 		"message": "configmap \"settings\" not found", "count": 1, "firstTimestamp": %[1]q, "lastTimestamp": %[1]q}`, c.now().UTC().Format(time.RFC3339)))
 	c.setClock(time.Now())

@@ -41,7 +41,7 @@ var varying = regexp.MustCompile(`(\d{4}-\d\d-\d\d )?\d\d:\d\d(:\d\d)?( \S+ \(.*
 
 // followDemo does what the demo says, in a terminal whose variables name another cluster, and compares the output with README.md.
 func followDemo(t *testing.T, page *docspage.Page, root string) {
-	m := docspage.NewMachine(t, nil)
+	m := docspage.NewMachine(t, []string{"kubectl"})
 	demo := harness.StartProcess(t, m.Root, "demo", "bash", "-c", "cd "+root+"; exec "+page.Take(t, "Try undo", "make demo"))
 	m.Says(demo, "Ctrl-C")
 	said := string(demo.Log())
@@ -53,6 +53,7 @@ func followDemo(t *testing.T, page *docspage.Page, root string) {
 	typed := func(command, answer string) string {
 		terminal := exec.Command("script", "--quiet", "--command", "stty cols 120; . "+settings+";"+command+"; echo exit code $?", os.DevNull)
 		terminal.Env = append(os.Environ(), "SHELL=/bin/sh", "NO_COLOR=1", "KUBECONFIG=/nonexistent", "KEELSON_FROM=/nonexistent", "ETCDCTL_CACERT=/nonexistent")
+		terminal.Env = append(terminal.Env, "PATH="+m.Path("/bin")+":"+os.Getenv("PATH"), "KUBECACHEDIR="+m.Path("/cache"))
 		terminal.Stdin = strings.NewReader(answer)
 		out, err := terminal.CombinedOutput()
 		testaid.Must(t, err)
@@ -70,7 +71,7 @@ func followDemo(t *testing.T, page *docspage.Page, root string) {
 		}
 	}
 	overview, _, _ := strings.Cut(address, "?")
-	shows(typed("curl -s --cookie '' '"+address+"' "+overview, ""), "shop/web")
+	shows(typed("curl -s --cookie '' '"+address+"' "+overview, ""), "shop/web", "by kubernetes-admin")
 	shows(typed(commands[1], ""), "- replicas: 6", "exit code 1")
 	example := strings.Split(page.File(t, "Try undo"), "$ ")
 	for i, out := range []string{typed(commands[0], ""), typed(commands[2], "y\n")} {
@@ -78,6 +79,8 @@ func followDemo(t *testing.T, page *docspage.Page, root string) {
 		shows(out, command, output, "exit code 0")
 	}
 	shows(typed(commands[2], ""), "Nothing to undo")
+	const replace = "keelson undelete deployment.apps/site -n blog --revision=8 | kubectl replace -f -" // as the web UI offers it
+	shows(typed(replace+" && keelson get deploy/site -n blog -o yaml", ""), "deployment.apps/site replaced", "site:5.0", "exit code 0")
 
 	_ = demo.Stop() // make reports the signal
 	if _, err := os.Stat(filepath.Dir(settings)); !errors.Is(err, fs.ErrNotExist) {
