@@ -20,6 +20,7 @@ func TestUndoConverges(t *testing.T) {
 		"others": incident.ignoresOtherFields, "people": incident.yieldsToPeople, "once": incident.appliesAgain,
 		"always": incident.givesUp, "restart": incident.toleratesRestarts, "faster": incident.toleratesControllers,
 		"interrupted": incident.continues, "undelete": incident.undeletesAgain, "webhook": incident.noticesAdmission,
+		"key": incident.removesOnlyThreats,
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -70,8 +71,8 @@ func (i incident) ignoresOtherFields() {
 // yieldsToPeople changes the target before undo's write and after it, with kubectl and as a pipeline.
 func (i incident) yieldsToPeople() {
 	undo := i.undo()
-	i.run(spoil + "k set image deploy/web web=bad; k label svc/web team=bad --overwrite; k create cm extra; k create cm second")
-	i.run("k delete secret/password")
+	i.run(spoil + "k set image deploy/web web=bad; k label svc/web team=bad --overwrite; k delete secret/password")
+	i.run("k create cm extra --from-literal=a=b; k create cm second")
 	i.fails(undo+i.before(map[string]string{
 		"settings": "edit kubectl-edit cm/settings 'data: {mode: fixed}'", "secrets": "k create secret generic password",
 		"extra":  "k label cm/extra rival=2; k set image deploy/web web=fixed --field-manager=ci; k label svc/web team=bad --overwrite",
@@ -186,4 +187,31 @@ func (i incident) noticesAdmission() {
 	i.run(spoil + `KIND=Mutating webhook configmaps "` + config + `"`)
 	i.await(`edit kubectl cm/settings 'data: {mode: probe}' --dry-run=server -o yaml | grep 'mode: bad'`)
 	i.fails(undo, "except for data.mode: the API server changes the values back")
+}
+
+// removesOnlyThreats has cert-manager's objects without the controller, so that what undo leaves can be seen. TestUndoControllers has it.
+func (i incident) removesOnlyThreats() {
+	i.run("export GROUP=cert-manager.io; define Certificate; define CertificateRequest")
+	i.await("k get certificates,certificaterequests")
+	i.run(`put kubectl '{apiVersion: cert-manager.io/v1, kind: Certificate, metadata: {name: web}, spec: {secretName: login}}'
+		secret cert-manager AAAA 'annotations: {cert-manager.io/certificate-name: web}'
+		for n in 1 2 3; do
+			put cert-manager "{apiVersion: cert-manager.io/v1, kind: CertificateRequest,
+				metadata: {name: web-$n, annotations: {cert-manager.io/certificate-revision: '$n'}, $(owner certificate/web)}}"
+			edit cert-manager certificaterequest/web-$n 'status: {certificate: BBBB}' --subresource=status
+		done`)
+	undo := i.undo() + " secret/login"
+	issue := func(reason string) {
+		i.run(`k delete secret/login; edit cert-manager certificate/web 'status: {revision: 2,
+			conditions: [{type: Ready, status: "False"}, {type: Issuing, status: "True", reason: ` + reason + `}]}' --subresource=status`)
+	}
+	issue("DoesNotExist")
+	i.fails(undo+" --exclude=certificaterequests,certificate/web", "about to replace its key, because certificaterequest/web-2 exists")
+	i.run("k get certificaterequest/web-2; is certificate/web 'status.conditions[*].type' 'Ready Issuing'")
+	i.run(undo, "complete  secret/login")
+	i.run("gone certificaterequest/web-2; k get certificaterequest/web-{1,3}; is certificate/web 'status.conditions[*].type' Ready")
+	i.run(undo, "Nothing to undo")
+	issue("Renewing")
+	i.fails(undo, "about to replace its key, because certificate/web is Issuing")
+	i.run("is certificate/web 'status.conditions[*].type' 'Ready Issuing'")
 }

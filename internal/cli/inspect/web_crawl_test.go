@@ -201,3 +201,13 @@ func TestWebUndoCoverage(t *testing.T) {
 	plan = follow("/changes?since=", `(?s)two changed.*?href="([^"]*)">undo this`)
 	matches(t, v, plan, "Covers this operation in the whole cluster", "Leaves all other operations")
 }
+
+// TestWebPlanIsWhole: the terminal shortens the list of controllers' changes, but a page has no other way to show them.
+func TestWebPlanIsWhole(t *testing.T) {
+	t.Parallel()
+	s := clitest.NewStore(t)
+	for i := range 20 {
+		s.Object(fmt.Sprintf("/registry/configmaps/shop/c%02d", i), "v1", "ConfigMap", managed("db-operator", "10"), "")
+	}
+	matches(t, clitest.Visit(t, s.Endpoint), "/changes?since=&revision=1", "Left to controllers", "configmap/c19 -n shop")
+}

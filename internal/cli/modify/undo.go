@@ -319,7 +319,7 @@ func (u *undoer) review(plan *undo.Plan, api *client.Client) error {
 }
 
 func (u *undoer) print(plan *undo.Plan) {
-	for _, line := range (planPrinter{plan, u.commands, time.Now()}).lines() {
+	for _, line := range (planPrinter{Plan: plan, commands: u.commands, now: time.Now()}).lines() {
 		for _, span := range line {
 			cli.Paint(u.cmd.OutOrStdout(), u.environ, planColors[span.Style], span.Text)
 		}

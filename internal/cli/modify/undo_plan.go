@@ -63,11 +63,12 @@ type planPrinter struct {
 	*undo.Plan
 	commands undoCommands
 	now      time.Time // its zone is the reader's
+	whole    bool      // it ignores maxEveryday, because the reader has no -o json
 }
 
 // PlanLines formats a plan for the web UI. command applies it, and flags make another undo use the same store and revision.
 func PlanLines(plan *undo.Plan, command, flags string, now time.Time) [][]web.Span {
-	return planPrinter{plan, newUndoCommands(plan, command, flags), now}.lines()
+	return planPrinter{plan, newUndoCommands(plan, command, flags), now, true}.lines()
 }
 
 // planColors has the terminal's colors for the styles of the web UI. An action's name is its style.
@@ -155,7 +156,7 @@ func (p planPrinter) left(reason decide.Reason) (lines []string) {
 	for _, r := range p.Left {
 		switch {
 		case r.Reason != reason:
-		case len(lines) >= maxEveryday && !r.Vital() && everyday:
+		case len(lines) >= maxEveryday && !r.Vital() && everyday && !p.whole:
 			more++
 		case r.Text == "":
 			lines = append(lines, r.Title+": "+p.cause(r.Cause))
@@ -164,7 +165,7 @@ func (p planPrinter) left(reason decide.Reason) (lines []string) {
 		}
 	}
 	if more > 0 {
-		lines = append(lines, fmt.Sprintf("… %d more", more))
+		lines = append(lines, fmt.Sprintf("… %d more; -o json lists them", more))
 	}
 	return lines
 }
