@@ -20,7 +20,7 @@ func TestUndoConverges(t *testing.T) {
 		"others": incident.ignoresOtherFields, "people": incident.yieldsToPeople, "once": incident.appliesAgain,
 		"always": incident.givesUp, "restart": incident.toleratesRestarts, "faster": incident.toleratesControllers,
 		"interrupted": incident.continues, "undelete": incident.undeletesAgain, "webhook": incident.noticesAdmission,
-		"key": incident.removesOnlyThreats,
+		"key": incident.removesOnlyThreats, "generator": incident.outlastsGenerator, "owners": incident.linksAtOnce,
 	} {
 		t.Run(name, func(t *testing.T) { scenario(c.newIncident(t, name, "--server-side")) })
 	}
@@ -214,4 +214,29 @@ func (i incident) removesOnlyThreats() {
 	issue("Renewing")
 	i.fails(undo, "about to replace its key, because certificate/web is Issuing")
 	i.run("is certificate/web 'status.conditions[*].type' 'Ready Issuing'")
+}
+
+// outlastsGenerator has a controller that answers each edit of its resource with a new password, and notes a checksum beside it.
+func (i incident) outlastsGenerator() {
+	generate := func(password string) string {
+		return `secret db-operator ` + password + ` "annotations: {sum: ` + password + `}, $(owner ship/argo 'controller: true')"` + "\n"
+	}
+	i.run(generate("AAAA"))
+	undo := i.undo()
+	i.run("k label ship/argo bad=label\n" + generate("BBBB"))
+	i.run(undo+"; is secret/login data.password BBBB", "brings back the earlier ones", "~applied again") // it has not reacted
+
+	undo = i.undo()
+	i.run("k label ship/argo bad=label\n" + generate("CCCC"))
+	proxy, _ := i.after("argo", 1, generate("DDDD"))
+	i.run(undo+proxy+"; is secret/login data.password BBBB; is secret/login metadata.annotations.sum BBBB", "applied again")
+}
+
+// linksAtOnce: a controller may give up on a Secret that its new resource does not own, so that must not wait for other objects.
+func (i incident) linksAtOnce() {
+	i.run(`secret db-operator AAAA "$(owner ship/argo 'controller: true')"
+		put kubectl '{apiVersion: test.keelson.io/v1, kind: Ship, metadata: {name: zephyr}, spec: {masts: 1}}'`)
+	i.run("k delete ships --all --cascade=foreground")
+	proxy, _ := i.after("ships", 2, "gone ship/zephyr || is secret/login 'metadata.ownerReferences[0].name' argo")
+	i.run("keelson undelete ships -n $NS --apply" + proxy)
 }

@@ -123,7 +123,14 @@ func Run(ctx context.Context, client *client.Client, objects []*Object, options 
 			r.volumes[o.name()] = true
 		}
 	}
-	err := r.each(ctx, objects, r.restore)
+	dependents := dependentsOf(objects)
+	err := r.each(ctx, objects, func(ctx context.Context, o *Object) error {
+		err := r.restore(ctx, o)
+		if err == nil && o.created && !options.NoLinks && !options.DryRun {
+			r.linkAtOnce(ctx, o, dependents[o.UID])
+		}
+		return err
+	})
 	if err == nil && !options.NoLinks {
 		err = r.each(ctx, objects, r.link)
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/base/jobs"
-	"github.com/keelson-io/keelson/internal/kube/change"
 )
 
 const (
@@ -73,7 +72,7 @@ func (g *Goal) pursue(ctx context.Context, api *API, again bool) (d *Difference,
 		if err := g.Prepare(ctx, api); err != nil {
 			return err
 		}
-		written, err = api.Put(ctx, g.Path, change.Put(current, g.want, g.open(current)))
+		written, err = api.Put(ctx, g.Path, g.reach(current))
 		return err
 	})
 	if written != nil {

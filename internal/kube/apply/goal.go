@@ -48,10 +48,10 @@ func (g *Goal) Revert(before, want map[string]any) {
 	g.marksOnly = len(fields) > 0 && !slices.ContainsFunc(fields, func(f change.Field) bool { return !f.Under("metadata") })
 }
 
-// Keep makes it the goal that a Secret keeps its values.
-func (g *Goal) Keep(secret map[string]any) {
-	g.last, g.want = secret, secret
-	g.covers = func(f change.Field) bool { return Restores(secret, f) }
+// Guard makes it the goal that a Secret keeps the values that it has now, or else has earlier ones.
+func (g *Goal) Guard(now, earlier map[string]any) {
+	g.last, g.want = now, earlier
+	g.covers = func(f change.Field) bool { return f.Under("data") && Restores(earlier, f) }
 }
 
 // Remove makes it the goal that a deleted object stays away. remove deletes a successor.
@@ -118,12 +118,31 @@ func (g *Goal) open(current map[string]any) []change.Field {
 	})
 }
 
+// SetsValues reports whether some of these fields are values of a Secret. Its annotations belong to those: one may be their checksum.
+func SetsValues(fields map[string]any, which []change.Field) bool {
+	return fields["kind"] == "Secret" && slices.ContainsFunc(which, func(f change.Field) bool { return f.Under("data") })
+}
+
 // Next returns what to write in place of the current object. It fails with a Difference if that would overwrite a person's change.
 func (g *Goal) Next(current map[string]any) (map[string]any, error) {
 	if d := g.compare(current); d != nil && d.Stays {
 		return nil, d
 	}
-	return change.Put(current, g.want, g.open(current)), nil
+	return g.reach(current), nil
+}
+
+// reach returns the current object with the fields of the goal.
+func (g *Goal) reach(current map[string]any) map[string]any {
+	fields := g.open(current)
+	if !SetsValues(current, fields) {
+		return change.Put(current, g.want, fields)
+	}
+	for _, f := range change.Leaves(current, g.want) {
+		if f.Under("metadata", "annotations") && f.After != nil && g.mayOverwrite(g.writersOf(f, current), current, false) {
+			fields = append(fields, f)
+		}
+	}
+	return change.Put(current, g.want, fields)
 }
 
 // Refused names the fields that the API server has stored with the very values that were to be taken back, other than defaults.

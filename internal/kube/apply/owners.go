@@ -25,6 +25,29 @@ func (r *restorer) link(ctx context.Context, o *Object) error {
 	return nil
 }
 
+// dependentsOf indexes objects by the old UIDs of their owners.
+func dependentsOf(objects []*Object) map[string][]*Object {
+	dependents := make(map[string][]*Object)
+	for _, o := range objects {
+		for _, ref := range model.Owners(o.Stored) {
+			dependents[nested.String(ref, "uid")] = append(dependents[nested.String(ref, "uid")], o)
+		}
+	}
+	return dependents
+}
+
+// linkAtOnce links the restored dependents of an owner that has just been created. Its controller may give up on an object that it
+// does not own. link follows at the end of the run, and reports what fails here.
+func (r *restorer) linkAtOnce(ctx context.Context, owner *Object, dependents []*Object) {
+	for _, o := range dependents {
+		for _, ref := range model.Owners(o.Stored) {
+			if o.ours() && nested.String(ref, "uid") == owner.UID && r.linkOwner(ctx, o, maps.Clone(nested.Map(ref))) != nil {
+				return
+			}
+		}
+	}
+}
+
 // linkOwner restores one owner reference, which it may modify.
 func (r *restorer) linkOwner(ctx context.Context, o *Object, ref map[string]any) error {
 	old, owner := nested.String(ref, "uid"), titleOf(ref, nested.String(ref, "name"))

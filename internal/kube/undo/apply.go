@@ -11,6 +11,8 @@ import (
 	"github.com/keelson-io/keelson/internal/base/waiting"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/nested"
+	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
 )
 
@@ -74,6 +76,11 @@ func (p *Plan) explain(title, text string) string {
 	for _, s := range p.Steps {
 		if s.Title == title {
 			text = outcome{step: s}.explain(text)
+		}
+		for _, guard := range s.Guards {
+			if guard.Title == title {
+				text = query.MaskQuoted(query.MaskQuoted(text, nested.Map(guard.Now, "data")), nested.Map(guard.Then, "data"))
+			}
 		}
 	}
 	return printable.Line(text)

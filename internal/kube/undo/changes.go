@@ -339,6 +339,9 @@ func (o *observer) addWhere(ctx context.Context, matches func(*query.Entry) bool
 
 // readOutputs adds the Secrets that controllers generate for the changed objects.
 func (o *observer) readOutputs(ctx context.Context) error {
+	if err := o.addOwnedSecrets(ctx); err != nil {
+		return err
+	}
 	wanted := make(map[[2]string]bool)
 	for _, c := range o.changes {
 		if name := c.Output(); name != "" && c.Selected {
@@ -355,4 +358,29 @@ func (o *observer) readOutputs(ctx context.Context) error {
 		return err
 	}
 	return o.each(ctx, o.where(matches), 0, o.addLive)
+}
+
+// addOwnedSecrets adds the changed Secrets of the edited custom resources.
+func (o *observer) addOwnedSecrets(ctx context.Context) error {
+	owners := make(map[string][]*decide.Change) // by namespace
+	for _, c := range o.changes {
+		if c.Selected && writers.IsCustom(c.Resource) && c.Then.Fields != nil && c.Now.Fields != nil && c.Differs() {
+			owners[o.scope(c.Namespace)] = append(owners[o.scope(c.Namespace)], c)
+		}
+	}
+	for namespace := range owners {
+		all, err := o.changesIn(ctx, namespace)
+		if err != nil {
+			return err
+		}
+		for key, d := range all {
+			if o.changes[key] != nil || d.Resource.Kind != "Secret" {
+				continue
+			}
+			if c := o.decode(d); slices.ContainsFunc(owners[namespace], c.OwnedBy) {
+				o.add(c, false)
+			}
+		}
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/printable"
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/query"
 	"github.com/keelson-io/keelson/internal/kube/undo/decide"
@@ -25,10 +26,11 @@ type pass struct {
 
 	api, trial *apply.API // trial is always a dry run
 
-	missing   map[string]bool // the titles of the objects that it could not recreate
-	outcomes  []outcome
-	completed []*decide.Step // an earlier run had recreated their objects only in part
-	needless  []*decide.Step // their objects were only stored in another API version
+	missing    map[string]bool // the titles of the objects that it could not recreate
+	outcomes   []outcome
+	unfinished []reverted
+	completed  []*decide.Step // an earlier run had recreated their objects only in part
+	needless   []*decide.Step // their objects were only stored in another API version
 }
 
 // outcome says what has happened to a step.
@@ -55,9 +57,9 @@ func (r *pass) add(o outcome) {
 	}
 }
 
-// pursue adds the goal of a step that was taken.
-func (r *pass) pursue(goal *apply.Goal) {
-	if !r.dryRun {
+// pursue adds the goal of a step that was taken. Helm's records are not held to theirs: Flux continues with them at once.
+func (r *pass) pursue(s *decide.Step, goal *apply.Goal) {
+	if !r.dryRun && s.Record() == (helm.Release{}) {
 		r.goals = append(r.goals, goal)
 	}
 }
@@ -166,9 +168,9 @@ func (r *pass) recreate(ctx context.Context) error {
 	options := apply.Options{Report: report, DryRun: r.dryRun, NoLinks: r.onlyFirst, Managers: true, Await: r.api.Await, Spares: r.api.Spares}
 	result, err := plan.Apply(ctx, r.client, options)
 	for _, goal := range result.Goals {
-		if r.returning[goal.Title] != nil {
+		if s := r.returning[goal.Title]; s != nil {
 			goal.Evidence = r.evidence
-			r.pursue(goal)
+			r.pursue(s, goal)
 		}
 	}
 	for _, o := range plan.Objects {

@@ -87,10 +87,7 @@ func onlyRestarts(set map[string]any) bool {
 
 // follows reports whether the edit's last write can be the answer to a write of another object.
 func (s suspect) follows(cause *query.Entry, line *query.LogLine) bool {
-	last := decide.Write{Revision: s.edit.Revision, Time: s.edit.Time}
-	if n := len(s.edit.Further); n > 0 {
-		last = s.edit.Further[n-1]
-	}
+	last := s.edit.Last()
 	prompt := line.Revision < last.Revision && line.Time != "" && last.Time.Sub(query.ParseTime(line.Time)) <= promptly
 	if !prompt || cause.Key == s.Key || !s.words[cause.Name] || slices.Contains(line.By, s.writer) {
 		return false

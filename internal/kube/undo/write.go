@@ -12,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/client"
+	"github.com/keelson-io/keelson/internal/kube/helm"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 	"github.com/keelson-io/keelson/internal/kube/query"
@@ -64,6 +65,7 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		switch {
 		case current == nil: // it may have gone with its owner
 			return nil
+		case s.Record() != helm.Release{} && model.UID(current) == model.UID(s.Now.Fields): // Flux may have superseded it
 		case !s.Unchanged(current):
 			return changedSince(s.Now.Fields, current)
 		}
@@ -71,7 +73,7 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 	})
 	if o.Text = "deleted"; err == nil {
 		goal.Remove(s.Now.Fields, remove)
-		r.pursue(goal)
+		r.pursue(o.step, goal)
 	}
 	return err
 }
@@ -125,8 +127,7 @@ func (r *pass) revert(ctx context.Context, o *outcome) error {
 	if err != nil {
 		return err
 	}
-	key, err := r.keyOf(ctx, o.step)
-	if err != nil {
+	if err := r.prepareNext(ctx, o.step); err != nil {
 		return err
 	}
 	var written map[string]any
@@ -140,28 +141,60 @@ func (r *pass) revert(ctx context.Context, o *outcome) error {
 	if err != nil || r.dryRun {
 		return err
 	}
-	if key != nil {
-		if err := key.Protect(ctx, r.api); err != nil {
+	for _, guard := range o.step.Guards {
+		if err := r.guard(ctx, guard); err != nil {
+			return fmt.Errorf("%s: %w", guard.Title, err)
+		}
+	}
+	r.unfinished = append(r.unfinished, reverted{o.step, goal, written})
+	if o.step.Next != nil {
+		return nil
+	}
+	return r.finish(ctx)
+}
+
+// reverted is an object whose fields still belong to undo.
+type reverted struct {
+	step   *decide.Step
+	goal   *apply.Goal
+	stored map[string]any
+}
+
+// finish completes the last revert. One with a Next step waits for that step: its second write then makes the controller look
+// again, and drop what it has decided between the two.
+func (r *pass) finish(ctx context.Context) error {
+	writes := r.unfinished
+	r.unfinished = nil
+	for _, w := range writes {
+		if err := w.goal.Finish(ctx, r.api, w.stored); err != nil {
 			return err
 		}
-		r.pursue(key)
+		r.pursue(w.step, w.goal)
 	}
-	if err := goal.Finish(ctx, r.api, written); err != nil {
-		return err
-	}
-	r.pursue(goal)
 	return nil
 }
 
-// keyOf returns the goal for a Secret that must keep its values when a step is taken; nil if there is none.
-func (r *pass) keyOf(ctx context.Context, s *decide.Step) (*apply.Goal, error) {
-	if s.Keeps == nil {
-		return nil, nil
+// prepareNext shortens the time between a step and the one that must follow it, in which a controller works on a new key.
+func (r *pass) prepareNext(ctx context.Context, s *decide.Step) error {
+	if s.Next == nil {
+		return nil
 	}
-	path, err := r.api.Path(ctx, s.Keeps.Fields)
-	goal := &apply.Goal{Title: s.Keeps.Title, Path: path, Type: s.Keeps.Resource, Evidence: r.evidence}
-	goal.Keep(s.Keeps.Fields)
-	return goal, err
+	next, err := r.confirm(ctx, s.Next)
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.Next.Title, err)
+	}
+	return next.Prepare(ctx, r.api)
+}
+
+func (r *pass) guard(ctx context.Context, guard decide.Guard) error {
+	path, err := r.api.Path(ctx, guard.Now)
+	if err != nil {
+		return err
+	}
+	goal := &apply.Goal{Title: guard.Title, Path: path, Type: guard.Resource, Evidence: r.evidence}
+	goal.Guard(guard.Now, guard.Then)
+	r.goals = append(r.goals, goal)
+	return goal.Protect(ctx, r.api)
 }
 
 // write reverts as much of an object as the API server accepts, and returns the stored result.

@@ -129,6 +129,14 @@ type Write struct {
 	Time     time.Time
 }
 
+// Last returns the last write of an edit.
+func (e Edit) Last() Write {
+	if n := len(e.Further); n > 0 {
+		return e.Further[n-1]
+	}
+	return Write{e.Revision, e.Time}
+}
+
 // Newest returns the newest known fields.
 func (c *Change) Newest() map[string]any {
 	if c.Now.Fields != nil {

@@ -122,6 +122,7 @@ func (d *decider) order() {
 		if s.follows != nil { // until both are back, the controller works on a new key
 			d.plan.Steps = slices.DeleteFunc(d.plan.Steps, func(other *Step) bool { return other == s })
 			d.plan.Steps = slices.Insert(d.plan.Steps, slices.Index(d.plan.Steps, s.follows)+1, s)
+			s.follows.Next = s
 		}
 	}
 	settings := make(map[string]map[string]any) // as they will be, by key

@@ -5,8 +5,15 @@ import (
 
 	"github.com/keelson-io/keelson/internal/kube/apply"
 	"github.com/keelson-io/keelson/internal/kube/gitops"
+	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 )
+
+// Guard is a Secret whose values a controller may replace in reaction to a step.
+type Guard struct {
+	*Object
+	Now, Then map[string]any // the Secret may keep the values of Now, and otherwise gets those of Then
+}
 
 // Output returns the name of the Secret that a controller generated for the earlier object, or "".
 func (c *Change) Output() string { return gitops.OutputOf(c.resourceName(), c.Then.Fields) }
@@ -31,14 +38,54 @@ func (d *decider) followOutputs() {
 		}
 		i := slices.IndexFunc(d.items, func(other *item) bool { return other.Key == secret.Key })
 		switch {
-		case i >= 0 && d.items[i].issuedSince(it):
+		case i >= 0 && d.items[i].replacedSince(it):
 			if returns || d.items[i].reactedTo(*run) {
 				d.items[i].follow(it)
 			}
 		case reverts:
-			it.step.Keeps, it.step.Notes = secret, append(it.step.Notes, keepsKey(secret.Fields))
+			it.step.Guards = append(it.step.Guards, Guard{&secret.Object, secret.Fields, secret.Fields})
+			it.step.Notes = append(it.step.Notes, keepsKey(secret.Fields))
 		}
 	}
+}
+
+// guardValues watches the Secrets that an unknown controller has changed in answer to the edits that go back. Their values may be in
+// use by now, so they stay. But if the controller answers the revert with a third set, those are lost anyway, and the first ones return.
+func (d *decider) guardValues() {
+	for _, s := range d.plan.Steps {
+		selective := len(d.By) > 0 || d.Operation
+		stays := func(e Edit) bool {
+			return (e.IsLater(d.Until) || selective && !s.requested(e)) && s.reasonToLeave(e.Event, e.By) == ""
+		}
+		if s.Action != Revert || !s.custom() || slices.ContainsFunc(s.Edits, stays) {
+			continue
+		}
+		for _, it := range d.items {
+			left := it.Is("Secret") && it.step == nil && !it.spared() && !it.Issued() && it.err() == nil
+			if !left || !it.OwnedBy(&s.Change) || !it.replacedSince(s.item) {
+				continue
+			}
+			edits := it.editsSince(s.item)
+			if earlier := edits[0].Before.Fields; earlier != nil && !slices.ContainsFunc(edits, func(e Edit) bool { return !s.prompted(e) }) {
+				s.Guards = append(s.Guards, Guard{&it.Object, it.Now.Fields, earlier})
+				s.Notes = append(s.Notes, "if its controller then replaces the values of "+it.Title+" again, brings back the earlier ones")
+			}
+		}
+	}
+}
+
+// OwnedBy reports whether the current object belongs to another.
+func (c *Change) OwnedBy(owner *Change) bool {
+	return slices.ContainsFunc(model.Owners(c.Now.Fields), func(ref any) bool { return nested.String(ref, "uid") == model.UID(owner.Now.Fields) })
+}
+
+// prompted reports whether the last write of another object's edit has promptly followed an edit that goes back.
+func (it *item) prompted(answer Edit) bool {
+	last := answer.Last()
+	return slices.ContainsFunc(it.Edits, func(e Edit) bool {
+		prompt := e.Revision < last.Revision && last.Time.Sub(e.timeBefore(last.Revision)) <= apply.Reaction
+		return prompt && it.reasonToLeave(e.Event, e.By) == ""
+	})
 }
 
 // revertedBy returns the edit with which an earlier run has taken back what the object's controller acts on, or nil.
@@ -67,8 +114,8 @@ func (it *item) editsSince(other *item) []Edit {
 	return nil
 }
 
-// issuedSince reports whether a Secret has got other values since the first bad edit of the object that it belongs to.
-func (it *item) issuedSince(owner *item) bool {
+// replacedSince reports whether a Secret has got other values since the first bad edit of the object that it belongs to.
+func (it *item) replacedSince(owner *item) bool {
 	edits := it.editsSince(owner)
 	return len(edits) > 0 && !nested.Same(edits[0].Before.Fields["data"], it.Now.Fields["data"])
 }

@@ -26,7 +26,8 @@ func (it *item) keepRescue() {
 		if !e.IsLater(until) || !goesBack(e) || it.onlySuspends(e) {
 			continue
 		}
-		repeats := e.isOwn() || it.reacts(e) || it.reapplies(e)
+		byPerson := it.evidence.Judge(it.subject, e.Event, e.By).Role() == writers.Person
+		repeats := !byPerson || e.isOwn() || it.reacts(e) || it.reapplies(e)
 		switch {
 		case bystander:
 			it.skip = Later

@@ -94,7 +94,9 @@ type Step struct {
 	First  bool     // admission of other steps may depend on it
 	Needs  []*Step  // they retain the volumes that it endangers
 	After  []string // the titles of the Secrets and claims that must be back first
-	Keeps  *Live    // a Secret whose key its controller would replace in reaction
+
+	Guards []Guard
+	Next   *Step // it brings back the key that belongs to the target, and must follow at once
 
 	Orphans bool // its deletion leaves the dependents
 }
@@ -187,6 +189,7 @@ func New(r *Request, c *Cluster) (*Plan, error) {
 	d.decideAll((*item).Issued)
 	d.keepDependencies()
 	d.planRecreation()
+	d.guardValues()
 	d.noteKeys()
 	d.retainVolumes()
 	d.order()

@@ -31,30 +31,45 @@ func (it *item) repeats(e Edit) bool {
 
 // retake also takes back what controllers have done to the fields that an earlier run had restored. to is the view of Then.
 func (it *item) retake(r *reversion, to map[string]any) {
-	fields := slices.DeleteFunc(change.Leaves(it.view(r.target), to), func(f change.Field) bool { return !it.answered(f, r.now) })
+	var fields, annotations []change.Field
+	for _, f := range change.Leaves(it.view(r.target), to) {
+		switch run := it.answered(f, r.now); {
+		case run == nil:
+		case run.Before.Fields != nil, apply.Restores(it.Then.Fields, f):
+			fields = append(fields, f)
+		case f.Under("metadata", "annotations"):
+			annotations = append(annotations, f)
+		}
+	}
+	if apply.SetsValues(to, fields) {
+		fields = append(fields, annotations...)
+	}
 	if len(fields) > 0 {
 		r.target = change.Put(r.target, to, fields)
 	}
 }
 
-// answered reports whether a run has given a field its earlier value, and the next change was a reaction: it came promptly,
-// or the field has the value again that the run took back.
-func (it *item) answered(f change.Field, now map[string]any) bool {
+// answered returns the edit with which a run has given a field its earlier value, if the next change was a reaction: it came
+// promptly, or the field has the value again that the run took back. Otherwise it returns nil.
+func (it *item) answered(f change.Field, now map[string]any) *Edit {
 	has := func(s State) bool { return s.Fields != nil && nested.Same(f.In(s.Fields), f.After) }
 	for i, run := range slices.Backward(it.Edits) {
 		if !run.isOwn() || !has(run.After) || has(run.Before) {
 			continue
 		}
 		next := slices.IndexFunc(it.Edits[i:], func(e Edit) bool { return !has(e.After) })
-		if next < 0 || run.Before.Fields == nil && !apply.Restores(it.Then.Fields, f) {
-			return false
+		if next < 0 {
+			return nil
 		}
 		answer := it.Edits[i+next]
 		back := run.Before.Fields != nil && nested.Same(f.In(run.Before.Fields), f.In(now))
 		prompt := answer.Time.Sub(run.timeBefore(answer.Revision)) <= apply.Reaction
-		return (back || prompt) && it.reasonToLeave(answer.Event, answer.By) != Excluded
+		if reacted := back || prompt; !reacted || it.reasonToLeave(answer.Event, answer.By) == Excluded {
+			return nil
+		}
+		return &run
 	}
-	return false
+	return nil
 }
 
 // creators returns the writers of the current object's creation, if they say who is in charge of it. An object that a
