@@ -374,8 +374,8 @@ func (u *undoer) execute(plan *undo.Plan, api *client.Client) error {
 		return fmt.Errorf("the undo will not last: %s will apply the repository again; revert the commit, or take the next steps above",
 			escape(strings.Join(plan.Enforcers, ", ")))
 	case failed > 0:
-		return fmt.Errorf("%s not taken back in full; fix the causes, stop the controllers named above, or keep a person's change with --exclude; "+
-			"then %s", query.Count(failed, "object was", "objects were"), u.repeat)
+		const advice = "fix the causes, stop the controllers named above, or keep a person's change with --exclude"
+		return fmt.Errorf("%s not taken back in full; %s; then %s", query.Count(failed, "object was", "objects were"), advice, u.repeat)
 	}
 	return nil
 }

@@ -189,7 +189,8 @@ func (g *Goal) Finish(ctx context.Context, api *API, written map[string]any) err
 		}
 		later := entriesSince(written, current) // they must still show who has written since
 		model.SetEntries(g.last, without(entries, later))
-		if entries = append(without(entries, later), later...); len(entries) == 0 {
+		entries = append(without(entries, later), later...)
+		if len(entries) == 0 {
 			entries = []any{map[string]any{}} // an empty list would leave them unchanged
 		}
 		model.SetEntries(current, entries)

@@ -71,7 +71,8 @@ func (r *pass) delete(ctx context.Context, o *outcome) error {
 		}
 		return remove(ctx, current)
 	})
-	if o.Text = "deleted"; err == nil {
+	o.Text = "deleted"
+	if err == nil {
 		goal.Remove(s.Now.Fields, remove)
 		r.pursue(o.step, goal)
 	}

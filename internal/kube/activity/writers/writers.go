@@ -92,7 +92,8 @@ var (
 	// tools write what people have decided, even if they behave like controllers.
 	tools = regexp.MustCompile(`(?i)^(kubectl.*|keelson-.*|helm|oc|k9s|headlamp|mozilla|kapp|tanka|werf|hashicorp|terraform.*|pulumi.*` +
 		`|argocd(-controller|-application-controller|-server)?|flux|(helm|kustomize)-controller|fleetagent|deploy@.*)$`)
-	controllers = regexp.MustCompile(`^(kube-apiserver|kube-scheduler|kubelet|kubelite|k3s|rke2|manager|cainjector|kyverno|keda|cilium-agent|[Rr]eloader)$` +
+	controllers = regexp.MustCompile(`^(kube-apiserver|kube-scheduler|kubelet|kubelite|k3s|rke2|manager|cainjector|kyverno|keda|cilium-agent)$` +
+		`|^[Rr]eloader$` +
 		`|^(cert-manager|api-priority-and-fairness|k3s-supervisor|rke2-supervisor|csi)\b|\b(controller|operator|autoscaler|provisioner)\b`)
 )
 

@@ -76,7 +76,8 @@ func (d *decider) guardValues() {
 
 // OwnedBy reports whether the current object belongs to another.
 func (c *Change) OwnedBy(owner *Change) bool {
-	return slices.ContainsFunc(model.Owners(c.Now.Fields), func(ref any) bool { return nested.String(ref, "uid") == model.UID(owner.Now.Fields) })
+	uid := model.UID(owner.Now.Fields)
+	return slices.ContainsFunc(model.Owners(c.Now.Fields), func(ref any) bool { return nested.String(ref, "uid") == uid })
 }
 
 // prompted reports whether the last write of another object's edit has promptly followed an edit that goes back.

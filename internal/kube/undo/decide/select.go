@@ -144,7 +144,8 @@ func (d *decider) findProtectedNamespaces() {
 func Untouched(fields map[string]any, since time.Time) bool {
 	// Keys are rotated with kubectl replace, which rewrites this annotation.
 	record := nested.Map(Path{"f:metadata", "f:annotations", "f:" + apply.LastApplied}.replace(nil, map[string]any{}))
-	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), func(entry any) bool { return nested.Same(model.FieldSet(entry), record) })
+	onlyRecords := func(entry any) bool { return nested.Same(model.FieldSet(entry), record) }
+	entries := slices.DeleteFunc(slices.Clone(model.Entries(fields)), onlyRecords)
 	last := change.Last(model.OnlyEntries(entries)).At
 	return !last.IsZero() && !last.After(since)
 }
