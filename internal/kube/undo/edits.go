@@ -107,10 +107,13 @@ func (o *observer) decodeEdits(c *decide.Change) {
 
 // readIntact forgets what has happened to a deleted object since the first deletion of its cascade began. That is the teardown.
 func (o *observer) readIntact(ctx context.Context) error {
+	if !slices.ContainsFunc(o.cluster.Changes, (*decide.Change).WrittenAndDeleted) {
+		return nil
+	}
 	byBeginning := make(map[int64]map[string]*decide.Change)
 	for c, began := range o.cluster.Beginnings() {
 		// A volume's last policy says whether its data is left, and Helm's record shows the deletion of its release.
-		if c.Is("PersistentVolume") || c.Record() != (helm.Release{}) || c.DeletedUntouched() {
+		if c.Is("PersistentVolume") || c.Record() != (helm.Release{}) || !c.WrittenAndDeleted() {
 			continue
 		}
 		if byBeginning[began] == nil {

@@ -21,7 +21,7 @@ type suspect struct {
 	*decide.Change
 	writer string
 	edit   decide.Edit
-	words  map[string]bool // that the object contains, among them the names of its inputs
+	words  map[string]bool // they include the names of the object's inputs
 }
 
 // readReactions finds the programs that have answered the change of a ConfigMap or Secret, as reloaders and replicators do.
@@ -65,13 +65,21 @@ func (o *observer) findSuspects() (all []suspect) {
 			}
 			for _, e := range slices.Backward(c.Edits) {
 				if slices.Contains(e.By, name) {
-					all = append(all, suspect{c, name, e, model.Words(c.Now.Fields)})
+					all = append(all, suspect{c, name, e, namesIn(c)})
 					break
 				}
 			}
 		}
 	}
 	return all
+}
+
+// namesIn returns the words by which an object can refer to its input. A copy does so in its metadata.
+func namesIn(c *decide.Change) map[string]bool {
+	if c.IsWorkload() {
+		return model.Words(c.Now.Fields)
+	}
+	return model.Words(nested.Map(c.Now.Fields, "metadata"))
 }
 
 // onlyRestarts reports whether a set of managed fields has nothing but annotations, labels and variables.
@@ -87,9 +95,11 @@ func onlyRestarts(set map[string]any) bool {
 
 // follows reports whether the edit's last write can be the answer to a write of another object.
 func (s suspect) follows(cause *query.Entry, line *query.LogLine) bool {
+	if !s.words[cause.Name] || cause.Key == s.Key || slices.Contains(line.By, s.writer) {
+		return false
+	}
 	last := s.edit.Last()
-	prompt := line.Revision < last.Revision && line.Time != "" && last.Time.Sub(query.ParseTime(line.Time)) <= promptly
-	if !prompt || cause.Key == s.Key || !s.words[cause.Name] || slices.Contains(line.By, s.writer) {
+	if line.Revision > last.Revision || line.Time == "" || last.Time.Sub(query.ParseTime(line.Time)) > promptly {
 		return false
 	}
 	if s.IsWorkload() {

@@ -99,10 +99,10 @@ func (c *Change) deletion() Edit {
 	return Edit{}
 }
 
-// DeletedUntouched reports whether nobody has written the earlier object before its deletion.
-func (c *Change) DeletedUntouched() bool {
+// WrittenAndDeleted reports whether the earlier object was written again before its deletion.
+func (c *Change) WrittenAndDeleted() bool {
 	last := c.deletion().Before
-	return !last.exists() || bytes.Equal(last.Value, c.Then.Value)
+	return c.Then.exists() && last.exists() && !bytes.Equal(last.Value, c.Then.Value)
 }
 
 // EndAt drops the edits from a revision up to the deletion, which then starts from the version that the object had before them.
