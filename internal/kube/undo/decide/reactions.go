@@ -72,16 +72,16 @@ func (it *item) answered(f change.Field, now map[string]any) *Edit {
 	return nil
 }
 
-// creators returns the writers of the current object's creation, if they say who is in charge of it. An object that a
+// creators returns the writers of a new object's creation, if they say who is in charge of it. An object that a
 // controller has created again right after its deletion is still the one of its first creator.
 func (it *item) creators() (by []string) {
 	var deleted Edit
 	for _, e := range it.Edits {
-		again := by != nil && deleted.Revision != 0 && e.Time.Sub(deleted.Time) <= apply.Reaction
+		again := by != nil && e.Time.Sub(deleted.Time) <= apply.Reaction
 		switch {
 		case e.Event == writers.Deleted:
 			deleted = e
-		case e.Event == writers.Created && (!again || it.Then.exists() || it.reasonToLeave(e.Event, e.By) == ""):
+		case e.Event == writers.Created && (!again || it.reasonToLeave(e.Event, e.By) == ""):
 			by = e.By
 		}
 	}
