@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 )
 
 func completeRequests(requests []*request, err error) {
@@ -122,39 +121,33 @@ type group struct {
 // that publishes the new state and answers everyone. An error is final.
 func (s *Store) commit(ctx context.Context, g *group) error {
 	g.fence, g.trace = -1, newBatchTrace(g.requests)
-	inTurn := s.opt.AppendInTurn != nil && s.contention.queues()
-	rebased := s.rebases() && len(g.requests) <= rebase.MaxRecords && s.contention.rebasing.try()
-	for idle, lost := 0, 0; ; rebased = false {
-		base, attempt, start := s.tip().position, s.attempt, time.Now()
-		if rebased {
-			attempt, inTurn = s.attemptRebased, false
-		} else if inTurn {
-			attempt = s.attemptInTurn
-		}
-		err := attempt(ctx, g)
-		if errors.Is(err, errNotFound) {
-			lost++
-		}
-		switch {
-		case err == nil:
+	for mode, idle, lost := s.firstMode(g), 0, 0; ; {
+		base, start := s.tip().position, time.Now()
+		err := s.attempt(ctx, g, mode)
+		if err == nil {
 			if g.waited {
 				s.linger(g.expected, time.Since(start))
 			}
 			return nil
-		case isFinal(err) || errors.Is(err, eventlog.ErrUnknown):
-			return s.failBatch(g.requests, err)
-		case errors.Is(err, eventlog.ErrFull) && !g.diskFull && s.opt.DiskFull():
-			continue // requests that free space may succeed without the others
-		case (errors.Is(err, eventlog.ErrRejected) || lost > 1 || errors.Is(err, errTooBulky)) && len(g.requests) > 1:
-			return s.commitHalves(ctx, g.requests)
-		case !isBehind(err):
-			return s.failBatch(g.requests, err)
 		}
-		// A batch that has only to reach its fence does not compete.
-		if inTurn = !inTurn && s.opt.AppendInTurn != nil && g.fence <= base; !inTurn {
+		if errors.Is(err, errNotFound) {
+			lost++
+		}
+		var step step
+		step, mode = setback{
+			mode: mode, err: err, requests: len(g.requests), lost: lost,
+			diskFilled: !g.diskFull && s.opt.DiskFull(), competes: s.opt.AppendInTurn != nil && g.fence <= base,
+		}.next()
+		switch step {
+		case fail:
+			return s.failBatch(g.requests, err)
+		case halve:
+			return s.commitHalves(ctx, g.requests)
+		case catchUp:
 			if err := s.catchUp(ctx, g); err != nil {
 				return s.failBatch(g.requests, err)
 			}
+		case repeat:
 		}
 		if s.tip().position > base {
 			idle = 0
@@ -178,8 +171,8 @@ func (s *Store) commitHalves(ctx context.Context, requests []*request) error {
 	return s.commit(ctx, &group{requests: second, isolated: true})
 }
 
-// attempt commits g on the assumption that no other instance has written.
-func (s *Store) attempt(ctx context.Context, g *group) error {
+// attemptPlain commits g on the assumption that no other instance has written.
+func (s *Store) attemptPlain(ctx context.Context, g *group) error {
 	ev := s.newEvaluation(s.tip(), s.tipValue)
 	if err := s.evaluate(ctx, ev, g, maxRounds); err != nil {
 		return err
@@ -192,12 +185,8 @@ func (s *Store) appendEvaluated(ctx context.Context, ev *evaluation, g *group) e
 	if len(ev.records) == 0 {
 		return s.answer(ctx, ev, g, func() error { return s.checkFence(ctx, ev, g) })
 	}
-	send := s.log.Append
-	if s.opt.Pipeline != nil {
-		send = s.opt.Pipeline.Send
-	}
 	f, batch, start := s.newFlight(ctx, ev, g), ev.batch(), time.Now()
-	err := send(ctx, batch)
+	err := s.opt.Pipeline.Send(ctx, batch)
 	s.noteSent(start)
 	provisional, err := s.outcome(ctx, g, batch, start, err)
 	if err != nil {

@@ -214,9 +214,7 @@ func (s *Store) drain(g *group) (err error) {
 		}
 	}
 	s.flights.list = nil
-	if s.opt.Pipeline != nil {
-		s.opt.Pipeline.Rewind()
-	}
+	s.opt.Pipeline.Rewind()
 	if len(dropped) > 0 {
 		g.requests = append(dropped, g.requests...)
 		g.trace = newBatchTrace(g.requests)

@@ -13,7 +13,7 @@ import (
 // outcome returns the result of an append that returned err, and looks it up if it is unknown. A batch that
 // was looked up is durable.
 func (s *Store) outcome(ctx context.Context, g *group, batch *eventlog.Batch, start time.Time, err error) (provisional bool, _ error) {
-	provisional = err == nil && s.opt.Pipeline != nil
+	provisional = err == nil
 	if isUnknown(err) {
 		_, err = s.resolve(ctx, g, batch.ID, batch.Position(), err)
 	}

@@ -35,7 +35,7 @@ func (s *Store) attemptRebased(ctx context.Context, g *group) error {
 	f, batch, start := s.newFlight(ctx, ev, g), ev.batch(), time.Now()
 	stored, err := s.opt.AppendRebased(ctx, batch, *ev.terms)
 	s.noteSent(start)
-	provisional := err == nil && s.opt.Pipeline != nil
+	provisional := err == nil
 	if isUnknown(err) {
 		stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
 	}

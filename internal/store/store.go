@@ -92,10 +92,8 @@ type Options struct {
 	AppendInTurn eventlog.TurnFunc
 	// AppendRebased, if the log has it, spares most of these turns.
 	AppendRebased rebase.Func
-	// Pipeline, if the log has it, lets the store send a batch before the one before it is durable.
+	// Pipeline takes the batches; nil means pipeline.Synchronous.
 	Pipeline pipeline.Log
-	// Forwarded has no effect.
-	Forwarded bool
 
 	// OnCommit is called for every batch that this store has given to the log, with the
 	// number of its requests and records, and how long the log took.
@@ -181,6 +179,9 @@ func Open(ctx context.Context, log eventlog.Log, opt Options) (*Store, error) {
 	opt.QueueBytes = cmp.Or(opt.QueueBytes, maxQueuedBytes)
 	opt.PrevBytes = cmp.Or(opt.PrevBytes, maxPrevBytes)
 	opt.ChunkBytes = cmp.Or(opt.ChunkBytes, DefaultChunkBytes)
+	if opt.Pipeline == nil {
+		opt.Pipeline = pipeline.Synchronous{Log: log}
+	}
 	if opt.DiskFull == nil {
 		opt.DiskFull = func() bool { return false }
 	}
@@ -326,7 +327,7 @@ func (s *Store) waitApplied(ctx context.Context, position eventlog.Position, rev
 			expired = timeout.expired()
 		}
 		var doubt <-chan time.Time
-		if s.opt.Pipeline != nil && p.position < position {
+		if p.position < position {
 			doubt = time.After(recheckHead)
 		}
 		s.Notify(max(position, p.position+1))

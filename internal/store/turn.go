@@ -44,7 +44,7 @@ func (s *Store) attemptInTurn(ctx context.Context, g *group) error {
 		batch, built = own.batch(), time.Now()
 		return batch, nil
 	})
-	provisional := s.opt.Pipeline != nil
+	provisional := true
 	if batch != nil && len(batch.Records) > 0 {
 		s.noteSent(built)
 		provisional, err = s.outcome(ctx, g, batch, start, err)

@@ -18,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/agekey"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/eventlog/memlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/store"
@@ -123,7 +124,7 @@ func newServer(t *testing.T, bucket objstore.Bucket, name string) *server {
 	s.clock.Store(1_800_000_000)
 	now := func() time.Time { return time.Unix(s.clock.Load(), 999_999_999) }
 	tap := NewTap(new(memlog.Disk).Open(func(eventlog.Position) {}), 8<<10)
-	st, err := store.Open(t.Context(), tap, store.Options{Logger: testaid.NoLog(), Now: now})
+	st, err := store.Open(t.Context(), tap, store.Options{Logger: testaid.NoLog(), Now: now, Pipeline: pipelineOf(tap)})
 	testaid.Must(t, err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = st.Run(t.Context(), store.Listener{}) })
@@ -238,3 +239,5 @@ func expectError(t *testing.T, err error, text string) {
 		t.Fatalf("got %v, want an error with %q", err, text)
 	}
 }
+
+func pipelineOf(tap *Tap) pipeline.Log { return tap.Pipeline(pipeline.Synchronous{Log: tap.Log}) }

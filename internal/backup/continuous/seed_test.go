@@ -75,7 +75,7 @@ func (s *server) replacement(q Query) *server {
 	testaid.Must(s.T, errors.Join(err, src.Close()))
 	opt.Name = func(context.Context) (string, error) { return name, nil }
 	opt.Tap = NewTap(log, 8<<10)
-	opt.Store, err = store.Open(ctx, opt.Tap, store.Options{Logger: testaid.NoLog(), Now: opt.Now})
+	opt.Store, err = store.Open(ctx, opt.Tap, store.Options{Logger: testaid.NoLog(), Now: opt.Now, Pipeline: pipelineOf(opt.Tap)})
 	testaid.Must(s.T, err)
 	var running sync.WaitGroup
 	running.Go(func() { _ = opt.Store.Run(ctx, store.Listener{}) })

@@ -64,40 +64,9 @@ type Tap struct {
 	fresh   int               // mu; bytes since the last wake
 }
 
-// NewTap returns a tap that keeps about limit bytes. The store must use it in place of log.
+// NewTap returns a tap that keeps about limit bytes. The store must use it in place of log, and append through Pipeline.
 func NewTap(log eventlog.Log, limit int) *Tap {
 	return &Tap{Log: log, limit: limit, wake: make(chan struct{}, 1)}
-}
-
-// Append implements eventlog.Log.
-func (t *Tap) Append(ctx context.Context, b *eventlog.Batch) error {
-	err := t.Log.Append(ctx, b)
-	if err == nil {
-		t.add(b)
-	}
-	return err
-}
-
-// Turns returns turn, which belongs to the tapped log, with its batches passing through t.
-func (t *Tap) Turns(turn eventlog.TurnFunc) eventlog.TurnFunc {
-	return func(ctx context.Context, after eventlog.Position, build func([]eventlog.Batch) (*eventlog.Batch, error)) error {
-		var others []eventlog.Batch
-		var own *eventlog.Batch
-		if err := turn(ctx, after, func(missed []eventlog.Batch) (_ *eventlog.Batch, err error) {
-			others = missed
-			own, err = build(missed)
-			return own, err
-		}); err != nil {
-			return err
-		}
-		for i := range others {
-			t.add(&others[i])
-		}
-		if len(own.Records) > 0 {
-			t.add(own)
-		}
-		return nil
-	}
 }
 
 // Pipeline returns p, which belongs to the tapped log, with its batches passing through t once they are durable.

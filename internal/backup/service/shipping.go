@@ -14,6 +14,7 @@ import (
 	"github.com/keelson-io/keelson/internal/base/advice"
 	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/eventlog/pipeline"
 	"github.com/keelson-io/keelson/internal/snapshot"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -34,12 +35,10 @@ func (s *Service) Tap(log eventlog.Log, appends driver.Appends) (eventlog.Log, d
 		limit = min(limit, s.MemoryBytes/32)
 	}
 	s.tap, s.shipping = continuous.NewTap(log, int(limit)), nil
-	switch {
-	case appends.Pipeline != nil: // it awaits the batches of turns, too
-		appends.Pipeline = s.tap.Pipeline(appends.Pipeline)
-	case appends.Turns != nil:
-		appends.Turns = s.tap.Turns(appends.Turns)
+	if appends.Pipeline == nil {
+		appends.Pipeline = pipeline.Synchronous{Log: log}
 	}
+	appends.Pipeline = s.tap.Pipeline(appends.Pipeline) // it awaits the batches of turns, too
 	return s.tap, appends
 }
 

@@ -19,7 +19,7 @@ import (
 // ErrDropped means that a provisional batch is not in the log, and never will be. It is an eventlog.ErrStale.
 var ErrDropped = eventlog.Sentinel("the batch was dropped before it was durable", eventlog.ErrStale)
 
-// Log is the way to append to an eventlog.Log without waiting. It has one user, who reads the tail only while no batch is provisional.
+// Log is the way in which a store appends to an eventlog.Log. It has one user, who reads the tail only while no batch is provisional.
 //
 // If the log also has an eventlog.TurnFunc or a rebase.Func, those count as Send: their own batch and the missed ones are provisional.
 type Log interface {
@@ -45,3 +45,23 @@ type Log interface {
 	// Depth returns how many of the caller's own batches may be provisional at once.
 	Depth() int
 }
+
+// Synchronous is the Log of an eventlog.Log whose batches are durable once they are appended.
+type Synchronous struct{ Log eventlog.Log }
+
+// Send implements Log.
+func (s Synchronous) Send(ctx context.Context, batch *eventlog.Batch) error {
+	return s.Log.Append(ctx, batch)
+}
+
+// Await implements Log.
+func (Synchronous) Await(context.Context, *eventlog.Batch) error { return nil }
+
+// Ready implements Log.
+func (Synchronous) Ready() bool { return true }
+
+// Rewind implements Log.
+func (Synchronous) Rewind() {}
+
+// Depth implements Log.
+func (Synchronous) Depth() int { return 1 }
