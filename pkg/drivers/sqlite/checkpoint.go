@@ -98,6 +98,7 @@ func (w *walState) due() bool {
 type size struct {
 	pages     atomic.Int64
 	free      atomic.Int64 // free pages
+	leastFree atomic.Int64 // the fewest since returnUnused has reset this
 	uncounted atomic.Int64 // about how many bytes batches have added since
 }
 
@@ -153,6 +154,9 @@ func (l *Log) countPages() error {
 	}
 	l.size.pages.Store(pages)
 	l.size.free.Store(free)
+	if free < l.size.leastFree.Load() {
+		l.size.leastFree.Store(free)
+	}
 	l.size.uncounted.Store(0)
 	return nil
 }

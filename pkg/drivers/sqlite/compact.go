@@ -29,24 +29,12 @@ const (
 	idleTime       = time.Second
 	minPace        = 100 * time.Microsecond
 	maxPace        = 3 * time.Millisecond
-
-	// This many pages may stay free for future writes. Compact returns the rest. With a
-	// smaller share, pages would be moved although the space is soon needed again.
-	freeShare    = 0.25
-	minFreePages = 4 << 20 / pageSize
-
-	// vacuumStep moves 4 pages.
-	vacuumStep = "PRAGMA incremental_vacuum(4)"
 )
-
-// errStuck: the database does not get smaller although it has free pages.
-var errStuck = errors.New("incremental vacuum makes no progress")
 
 // compaction is the work of Compact and Defragment. Batches do a part of it.
 type compaction struct {
 	one     chan struct{} // holds a token while a Compact or Defragment runs
 	waiting atomic.Int32  // how many wait for one
-	freed   chan struct{} // buffered; tells vacuumLoop to check
 
 	left        atomic.Int64 // length of pending after the last commit
 	piggybacked atomic.Int64 // how many batches have done some of the work
@@ -60,7 +48,7 @@ type compaction struct {
 }
 
 func newCompaction() compaction {
-	return compaction{one: make(chan struct{}, 1), freed: make(chan struct{}, 1), chunk: 1, pace: pace{batch: time.Millisecond}}
+	return compaction{one: make(chan struct{}, 1), chunk: 1, pace: pace{batch: time.Millisecond}}
 }
 
 // pace measures how long batches take. The work that they do for Compact is in
@@ -71,40 +59,14 @@ type pace struct {
 	last   time.Time     // when the last batch was done
 }
 
-// Compact implements eventlog.Log. Free pages are returned to the file system after
-// Compact has returned.
+// Compact implements eventlog.Log. The file keeps its size: see vacuumLoop.
 func (l *Log) Compact(ctx context.Context, seqs []int64) error {
-	err := l.exclusive(ctx, func() error {
+	return l.exclusive(ctx, func() error {
 		if err := l.scheduleDeletes(ctx, seqs); err != nil {
 			return err
 		}
 		return l.drain(ctx, func() bool { return l.compaction.left.Load() > 0 }, l.deletePending)
 	})
-	select {
-	case l.compaction.freed <- struct{}{}:
-	default: // vacuumLoop will check anyway
-	}
-	return err
-}
-
-// vacuumLoop returns the pages that Compact has freed, until Close. It stops for another
-// Compact, which wakes it again.
-func (l *Log) vacuumLoop() {
-	defer l.stopped.Done()
-	ctx := context.Background()
-	for {
-		select {
-		case <-l.compaction.freed:
-		case <-l.done:
-			return
-		}
-		err := l.exclusive(ctx, func() error {
-			return l.vacuum(ctx, freeLimit{freeShare, minFreePages}, func() bool { return l.compaction.waiting.Load() == 0 })
-		})
-		if err != nil && !errors.Is(err, eventlog.ErrClosed) {
-			l.backgroundError(err, "cannot return free pages to the file system; the next compaction will retry")
-		}
-	}
 }
 
 // exclusive runs fn while no other Compact or Defragment runs. Afterwards batches have no
@@ -323,47 +285,6 @@ func (l *Log) transact(fn func(more func() bool) error) error {
 	}
 	l.compaction.frames.Add(added)
 	return nil
-}
-
-// freeLimit is how many pages may stay free: a share of all pages or a fixed number,
-// whichever is larger.
-type freeLimit struct {
-	share  float64
-	number int64
-}
-
-// exceeded reports whether too many pages are free.
-func (s freeLimit) exceeded(free, pages int64) bool {
-	return free > max(s.number, int64(s.share*float64(pages)))
-}
-
-// vacuum moves pages from the end of the file into free ones until s allows the rest, or
-// keepGoing returns false.
-func (l *Log) vacuum(ctx context.Context, s freeLimit, keepGoing func() bool) error {
-	if err := l.acquire(ctx); err != nil {
-		return err
-	}
-	l.compaction.freeLimit = &s
-	l.release()
-	return l.drain(ctx, func() bool { return s.exceeded(l.size.free.Load(), l.size.pages.Load()) && keepGoing() },
-		func(more func() bool) error { return l.movePages(s, more) })
-}
-
-// movePages moves pages in the current transaction, until s allows the remaining free
-// pages, or more returns false.
-func (l *Log) movePages(s freeLimit, more func() bool) error {
-	pages := l.size.pages.Load()
-	free, err := l.writer.int("PRAGMA freelist_count")
-	for first := true; err == nil && s.exceeded(free, pages) && (first || more()); first = false {
-		before := free
-		if err = l.writer.exec(vacuumStep); err != nil {
-			return err
-		}
-		if free, err = l.writer.int("PRAGMA freelist_count"); err == nil && free >= before {
-			err = fmt.Errorf("%w: %d pages are free", errStuck, free)
-		}
-	}
-	return err
 }
 
 // Defragment implements eventlog.Log. It removes all free pages, in small transactions,

@@ -300,7 +300,7 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-// TestVacuum: Compact keeps some free pages for later, and returns the others.
+// TestVacuum: pages are returned once they have stayed free, except for a few.
 func TestVacuum(t *testing.T) {
 	t.Parallel()
 	l := mustOpen(t, t.TempDir())
@@ -317,26 +317,13 @@ func TestVacuum(t *testing.T) {
 	for seq := int64(1); seq < 400; seq++ {
 		seqs = append(seqs, seq)
 	}
-	committed := make(chan struct{}, 1)
-	l.writerDo(t, func() {
-		l.writer.onCommit = func(commit func() error) error {
-			select {
-			case committed <- struct{}{}:
-			default:
-			}
-			return commit()
-		}
-	})
-	if err := l.Compact(context.Background(), seqs); err != nil {
-		t.Fatalf("Compact: %v", err)
+	testaid.Must(t, l.Compact(t.Context(), seqs))
+	freed := l.Stats()
+	testaid.Must(t, l.returnUnused(t.Context()))
+	if s := l.Stats(); s.Pages != freed.Pages {
+		t.Fatalf("%d pages were returned as soon as they were free", freed.Pages-s.Pages)
 	}
-	for l.Stats().FreePages > minFreePages {
-		select {
-		case <-committed:
-		case <-time.After(time.Minute):
-			t.Fatalf("free pages are not given back: %+v", l.Stats())
-		}
-	}
+	testaid.Must(t, l.returnUnused(t.Context()))
 	if s := l.Stats(); s.FreePages > minFreePages || s.FreePages < minFreePages/2 || s.Pages*pageSize > full/4 {
 		t.Fatalf("%d of %d pages are free", s.FreePages, s.Pages)
 	}
@@ -345,6 +332,33 @@ func TestVacuum(t *testing.T) {
 	}
 	if s := l.Stats(); s.FreePages != 0 || s.WALBytes != 0 {
 		t.Fatalf("after Defragment: %+v", s)
+	}
+}
+
+// TestVacuumKeepsWhatIsReused: the space that is written again between two compactions stays in the file.
+func TestVacuumKeepsWhatIsReused(t *testing.T) {
+	t.Parallel()
+	l := mustOpen(t, t.TempDir())
+	defer l.Close()
+	cycle := func(puts int) Stats {
+		var seqs []int64
+		l.writerDo(t, func() {
+			for i := range int64(puts) {
+				seqs = append(seqs, l.head.seq+1+i)
+			}
+		})
+		appendPuts(t, l, puts+1, 100_000)
+		l.writerDo(t, func() { l.head.compaction = l.head.seq })
+		testaid.Must(t, l.Compact(t.Context(), seqs))
+		testaid.Must(t, l.returnUnused(t.Context()))
+		return l.Stats()
+	}
+	first := cycle(400)
+	if again := cycle(400); again.Pages < first.Pages {
+		t.Errorf("the same load again: %d pages, before %d", again.Pages, first.Pages)
+	}
+	if half := cycle(200); half.Pages < first.Pages*45/100 || half.Pages > first.Pages*55/100 {
+		t.Errorf("half of the load: %d pages, before %d", half.Pages, first.Pages)
 	}
 }
 
