@@ -211,26 +211,33 @@ func (d *decoder) record(r *Record) error {
 	return nil
 }
 
-// PeekBatchID returns the id of a batch that AppendBatch made. It verifies
-// nothing else.
+// PeekBatchID returns the id of a batch that AppendBatch made. It verifies nothing else.
 func PeekBatchID(src []byte) (BatchID, error) {
 	var id BatchID
 	if len(src) < 1+len(id) {
 		return id, fmt.Errorf("%w: batch has %d bytes", ErrCorrupt, len(src))
 	}
 	if src[0] != formatVersion {
-		return id, fmt.Errorf("batch has format %d; this keelson reads format %d: use a newer keelson", src[0], formatVersion)
+		return id, newerBatch(src[0])
 	}
 	copy(id[:], src[1:])
 	return id, nil
 }
 
-// DecodeBatch decodes what AppendBatch has encoded. It verifies every checksum, and
-// that the seqs and positions belong to the batch. Keys and values alias src.
+func newerBatch(format byte) error {
+	return fmt.Errorf("batch has format %d; this keelson reads formats up to %d: use a newer keelson", format, packedFormat)
+}
+
+// DecodeBatch decodes what AppendBatch or PackBatch has made. It verifies every checksum, and
+// that the seqs and positions belong to the batch. Keys and values may alias src.
 func DecodeBatch(src []byte) (*Batch, error) {
+	src, err := UnpackBatch(src)
+	if err != nil {
+		return nil, err
+	}
 	d := decoder{buf: src}
 	if version := d.byte(); version != formatVersion && d.err == nil {
-		return nil, fmt.Errorf("batch has format %d; this keelson reads format %d: use a newer keelson", version, formatVersion)
+		return nil, newerBatch(version)
 	}
 	b := &Batch{}
 	copy(b.ID[:], d.bytes(uint64(len(b.ID))))

@@ -140,7 +140,7 @@ func TestNewerFormat(t *testing.T) {
 		t.Errorf("DecodeHeader of a newer format: %v", err)
 	}
 	batch := AppendBatch(nil, everyField())
-	batch[0] = formatVersion + 1
+	batch[0] = packedFormat + 1
 	_, err = DecodeBatch(batch)
 	if err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "newer keelson") {
 		t.Errorf("DecodeBatch of a newer format: %v", err)

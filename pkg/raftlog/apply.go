@@ -131,18 +131,22 @@ func (l *Log) noteKept(e *raftpb.Entry) {
 
 // applyBatch applies one batch, and so makes its outcome final.
 func (l *Log) applyBatch(e *raftpb.Entry) error {
-	id, err := eventlog.PeekBatchID(e.Data)
+	data, err := eventlog.UnpackBatch(e.Data)
+	if err != nil {
+		return err
+	}
+	id, err := eventlog.PeekBatchID(data)
 	if err != nil {
 		return err
 	}
 	batch := l.proposals.begin(id)
 	own := batch != nil // its author goes on with it
 	if !own {
-		if batch, err = eventlog.DecodeBatch(e.Data); err != nil {
+		if batch, err = eventlog.DecodeBatch(data); err != nil {
 			return err
 		}
 	}
-	stale, err := l.behind.Add(e.Data, batch, own)
+	stale, err := l.behind.Add(data, batch, own)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@
 //	   └── outcome ◀── apply: memory ◀── committed entries
 //	                     └──▶ SQLite, later
 //
-// An entry is one batch. It is compared with the head when it is applied, by every node
+// An entry is one batch, packed once there is a roster. It is compared with the head when it is applied, by every node
 // in the same way: a batch whose base is not the head any more changes nothing
 // anywhere. For the same reason applying an entry twice does no harm. So a start need
 // not know how far the database was when the node stopped, only that it had everything

@@ -444,6 +444,9 @@ func (l *Log) await(ctx context.Context, p *proposal) (err error) {
 // propose hands batch to raft, or says why nothing of it will ever be there.
 func (l *Log) propose(batch *eventlog.Batch, on base) (*proposal, error) {
 	entry := entryOf(batch)
+	if l.Members().Roster.Exists() { // whoever reads a roster reads packed batches
+		entry.Data = eventlog.PackBatch(entry.Data)
+	}
 	type answer struct {
 		p   *proposal
 		err error

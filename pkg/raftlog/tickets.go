@@ -42,10 +42,10 @@ func receiptsOf(e *raftpb.Entry) (receipts []byte, listed bool) {
 	return receipts, n >= 0
 }
 
-// entryBytes returns the size of the batch and the receipts in e.
+// entryBytes returns the size of the unpacked batch and the receipts in e.
 func entryBytes(e *raftpb.Entry) uint64 {
 	receipts, _ := receiptsOf(e)
-	return uint64(len(e.Data) + len(receipts))
+	return uint64(eventlog.UnpackedLen(e.Data) + len(receipts))
 }
 
 // valuesPerRead bounds one read of the values that a receipt refers to.
