@@ -17,7 +17,8 @@ const (
 	// The retention is divided into periods, and a pack stays within one, since it expires as a whole.
 	periods      = 24
 	maxPackBytes = 16 << 20
-	maxMerged    = 16
+	// Each merge compresses its values again, so one should suffice to fill a pack with plain segments.
+	maxMerged = 64
 	// Smaller plain segments wait for more, which spares an idle cluster's disk.
 	minPackBytes = 16 << 10
 	// In a shared database, plain segments outlive their packing by this long, because other

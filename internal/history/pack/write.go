@@ -170,8 +170,10 @@ func (b *builder) finish() []byte {
 }
 
 // FromSegment makes the pack for the payload of a plain segment. It is head, followed by what is written to values.
+// It is only for reading and merging, and must not be stored.
 func FromSegment(values io.Writer, payload []byte) (head []byte, err error) {
 	b := newBuilder()
+	b.sealer.Scratch = true
 	var records []*eventlog.Record
 	for len(payload) > 0 {
 		r, rest, err := segment.Next(payload)

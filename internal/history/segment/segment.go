@@ -11,13 +11,19 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
+	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 )
 
-const format = 1
+const (
+	format = 1
+	// scratchFormat has S2 in place of zstd. It never outlives its process.
+	scratchFormat = 0xff
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -40,6 +46,9 @@ func Seal(payload []byte) []byte { return new(Encoder).Seal(payload) }
 // With a concurrency of 1, zstd starts no goroutines and need not be closed. It does use channels,
 // so a global pool would share them between the bubbles of testing/synctest.
 type Encoder struct {
+	// Scratch is for segments that are never stored. They are larger, and take a quarter of the time.
+	Scratch bool
+
 	zstd   *zstd.Encoder
 	window int
 	data   []byte
@@ -47,6 +56,11 @@ type Encoder struct {
 
 // Seal makes a segment of a payload. It is valid until the next call.
 func (e *Encoder) Seal(payload []byte) []byte {
+	if e.Scratch {
+		e.data = slices.Grow(append(Reuse(e.data), scratchFormat), s2.MaxEncodedLen(len(payload)))
+		e.data = e.data[:1+len(s2.Encode(e.data[1:cap(e.data)], payload))]
+		return e.withChecksum()
+	}
 	window := smallWindow
 	if len(payload) > window {
 		window = largeWindow
@@ -55,6 +69,10 @@ func (e *Encoder) Seal(payload []byte) []byte {
 		e.zstd, e.window = newZstd(window), window
 	}
 	e.data = e.zstd.EncodeAll(payload, append(Reuse(e.data), format))
+	return e.withChecksum()
+}
+
+func (e *Encoder) withChecksum() []byte {
 	e.data = binary.BigEndian.AppendUint32(e.data, crc32.Checksum(e.data, castagnoli))
 	return e.data
 }
@@ -123,19 +141,26 @@ func Reuse(buffer []byte) []byte {
 // Decoder is the reverse of Encoder.
 type Decoder struct{ zstd *zstd.Decoder }
 
-// Unseal appends the payload of a segment to dst. Damage is eventlog.ErrCorrupt.
-func (d *Decoder) Unseal(data, dst []byte) ([]byte, error) {
+// Unseal returns the payload of a segment, in the memory of buffer if it fits. Damage is eventlog.ErrCorrupt.
+func (d *Decoder) Unseal(data, buffer []byte) ([]byte, error) {
 	end := len(data) - 4
 	if end < 1 || binary.BigEndian.Uint32(data[end:]) != crc32.Checksum(data[:end], castagnoli) {
 		return nil, fmt.Errorf("%w: the checksum does not match", eventlog.ErrCorrupt)
 	}
-	if data[0] != format {
+	var payload []byte
+	var err error
+	switch data[0] {
+	case format:
+		if d.zstd == nil {
+			d.zstd, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+				zstd.WithDecoderMaxMemory(2<<30)) // the options are valid
+		}
+		payload, err = d.zstd.DecodeAll(data[1:end], buffer[:0])
+	case scratchFormat:
+		payload, err = s2.Decode(buffer[:cap(buffer)], data[1:end])
+	default:
 		return nil, fmt.Errorf("it has format %d, and this keelson reads format %d: use a newer keelson", data[0], format)
 	}
-	if d.zstd == nil {
-		d.zstd, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(2<<30)) // the options are valid
-	}
-	payload, err := d.zstd.DecodeAll(data[1:end], dst)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", eventlog.ErrCorrupt, err)
 	}
