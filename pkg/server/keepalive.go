@@ -25,20 +25,15 @@ const (
 
 // LeaseKeepAlive answers each request with one response, in order.
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	// The goroutines are not waited for: Recv and Send return only after gRPC has seen this
+	// The goroutine is not waited for: Recv and Send return only after gRPC has seen this
 	// handler return. That also ends the context of Renew.
-	ids, done := make(chan int64, maxRenewals), make(chan error, 1)
-	var ended error // why the requests have ended; final once ids is closed
+	done := make(chan error, 1)
 	go func() {
-		defer close(ids)
-		ended = receiveRenewals(stream, ids)
-	}()
-	go func() {
-		if err := s.keepAlive(stream, ids); err != nil {
-			done <- err
-			return
+		err := s.keepAlive(stream)
+		if errors.Is(err, io.EOF) {
+			err = nil
 		}
-		done <- ended
+		done <- err
 	}()
 	select {
 	case err := <-done:
@@ -50,12 +45,47 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 }
 
+// keepAlive answers renewals until the requests end. Those that have waited meanwhile are renewed together.
+func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	renew := s.renewLocal
+	if s.cfg.Cluster != nil {
+		renewals := s.node.BatchedRenewals(s.renewAsLeader)
+		defer renewals.End()
+		renew = renewals.RenewBatch
+	}
+	// KeepAliveOnce opens a stream for each renewal, so the queue and its goroutine begin with the second.
+	r, err := stream.Recv()
+	if err == nil {
+		err = s.answerRenewals(stream, []int64{r.ID}, renew)
+	}
+	if err == nil {
+		r, err = stream.Recv()
+	}
+	if err != nil {
+		return err
+	}
+	ids := make(chan int64, maxRenewals)
+	ids <- r.ID
+	var ended error // why the requests have ended; final once ids is closed
+	go func() {
+		defer close(ids)
+		ended = receiveRenewals(stream, ids)
+	}()
+	for id := range ids {
+		batch := []int64{id}
+		for range len(ids) {
+			batch = append(batch, <-ids)
+		}
+		if err := s.answerRenewals(stream, batch, renew); err != nil {
+			return err
+		}
+	}
+	return ended
+}
+
 func receiveRenewals(stream pb.Lease_LeaseKeepAliveServer, ids chan<- int64) error {
 	for ctx := stream.Context(); ; {
 		r, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
 		if err != nil {
 			return err
 		}
@@ -67,38 +97,24 @@ func receiveRenewals(stream pb.Lease_LeaseKeepAliveServer, ids chan<- int64) err
 	}
 }
 
-// keepAlive answers the renewals until ids is closed. Those that have waited meanwhile are renewed together.
-func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, ids <-chan int64) error {
-	ctx := stream.Context()
-	renew := s.renewLocal
-	if s.cfg.Cluster != nil {
-		renewals := s.node.BatchedRenewals(s.renewAsLeader)
-		defer renewals.End()
-		renew = renewals.RenewBatch
-	}
-	for id := range ids {
-		batch := []int64{id}
-		for range len(ids) {
-			batch = append(batch, <-ids)
+func (s *leaseServer) answerRenewals(stream pb.Lease_LeaseKeepAliveServer, ids []int64, renew forward.RenewFunc) error {
+	for ctx := stream.Context(); len(ids) > 0; {
+		// The revision is read before the renewal. A client must not see a success at a
+		// revision at which the lease is already revoked.
+		header := s.currentHeader()
+		ttls, err := renewTraced(ctx, ids, renew)
+		if isOldRevision(err) { // the leader has newer users and roles
+			ttls, err = s.renewAgain(ctx, ids[0], renew)
 		}
-		for len(batch) > 0 {
-			// The revision is read before the renewal. A client must not see a success at a
-			// revision at which the lease is already revoked.
-			header := s.currentHeader()
-			ttls, err := renewTraced(stream.Context(), batch, renew)
-			if isOldRevision(err) { // the leader has newer users and roles
-				ttls, err = s.renewAgain(ctx, batch[0], renew)
-			}
-			if err != nil {
-				return toStatus(ctx, err)
-			}
-			for i, ttl := range ttls {
-				if err := stream.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: batch[i], TTL: ttl}); err != nil {
-					return err
-				}
-			}
-			batch = batch[len(ttls):]
+		if err != nil {
+			return toStatus(ctx, err)
 		}
+		for i, ttl := range ttls {
+			if err := stream.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: ttl}); err != nil {
+				return err
+			}
+		}
+		ids = ids[len(ttls):]
 	}
 	return nil
 }
