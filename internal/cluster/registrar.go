@@ -11,7 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/keelson-io/keelson/internal/auth"
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster/clusterspec"
+	"github.com/keelson-io/keelson/internal/cluster/departure"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
 	"github.com/keelson-io/keelson/internal/cluster/raftpeer"
 	"github.com/keelson-io/keelson/internal/cluster/roster"
@@ -212,4 +214,24 @@ func (n *Node) Membership() clusterspec.Membership {
 func (n *Node) Claims() (removed []uint64, known bool) {
 	r := n.newest().Members().Roster
 	return r.Claims(), n.WaitsFor() == "" && (r.Exists() || !n.set.automatic)
+}
+
+// found writes the first roster of a cluster that this process has begun from a list. It has no earlier release to return to, so
+// it can use the present formats without waiting for a change of its members.
+func (g *registrar) found(ctx context.Context) {
+	n := g.node
+	for jobs.Sleep(ctx, departure.Interval) && !n.newest().Members().Roster.Exists() {
+		if !n.newest().Status().Leads || n.WaitsFor() != "" {
+			continue
+		}
+		bounded, cancel := context.WithTimeout(ctx, joinTimeout)
+		r, unlock, err := g.lock(bounded, nobody)
+		if err == nil {
+			err = n.newest().SetRoster(bounded, r)
+		}
+		unlock()
+		if cancel(); err != nil {
+			n.log.WithError(err).Debug("cannot write the first roster yet")
+		}
+	}
 }

@@ -235,3 +235,8 @@ func single(name string, c *driver.ClusterConfig) (string, error) {
 	}
 	return strings.Join(all, ","), nil
 }
+
+// isFounder reports whether this start begins a cluster from a list of its nodes.
+func (c *settings) isFounder() bool {
+	return !c.known && !c.automatic && c.InitialClusterState == driver.ClusterStateNew
+}

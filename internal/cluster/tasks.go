@@ -20,6 +20,7 @@ func (n *Node) tasks(ready func()) []jobs.Task {
 		jobs.Loop(jobs.Backfill, n.backfill.Run).If(n.backfill != nil),
 		jobs.Loop(jobs.NewAddress, n.relocator.run).If(n.set.automatic),
 		jobs.Loop(jobs.DeletedNode, n.departures.run).If(n.set.automatic),
+		jobs.Loop(jobs.Readiness, n.registrar.found).If(n.set.isFounder()),
 		jobs.Fallible(jobs.Rivals, n.rivals.watch).If(len(n.set.Join) > 0),
 		jobs.Fallible(jobs.Rivals, n.rivals.watchRecoveries).If(!n.rivals.started.IsZero()),
 	)

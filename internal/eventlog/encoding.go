@@ -1,6 +1,7 @@
 package eventlog
 
 import (
+	"slices"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -145,8 +146,11 @@ func EncodeBatchID(seq int64, id BatchID) []byte {
 
 // AppendBatch appends the encoding of b to dst.
 func AppendBatch(dst []byte, b *Batch) []byte {
-	start := len(dst)
-	dst = append(dst, formatVersion)
+	start, size := len(dst), 0
+	for i := range b.Records {
+		size += len(b.Records[i].Key) + len(b.Records[i].Value)
+	}
+	dst = append(slices.Grow(dst, size+48*(len(b.Records)+1)), formatVersion) // most headers are smaller
 	dst = append(dst, b.ID[:]...)
 	dst = binary.AppendVarint(dst, int64(b.Base))
 	dst = binary.AppendVarint(dst, b.Records[0].Seq)
