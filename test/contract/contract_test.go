@@ -76,13 +76,20 @@ type env struct {
 func newEnv(t *testing.T, backend harness.Backend, args ...string) *env {
 	t.Helper()
 	srv := harness.StartServer(t, backend, args...)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	t.Cleanup(cancel)
-	e := (&env{T: t, ctx: ctx}).on(srv)
+	e := &env{T: t}
+	e.beginPatience()
+	e = e.on(srv)
 	if backend == harness.Etcd && len(srv.Nodes) == 1 {
 		e.knowsItsStorage()
 	}
 	return e
+}
+
+// beginPatience starts the time that the case may take.
+func (e *env) beginPatience() {
+	ctx, cancel := context.WithTimeout(e.Context(), patience)
+	e.Cleanup(cancel)
+	e.ctx = ctx
 }
 
 // knowsItsStorage waits until etcd has stored the version of its storage, which it does a

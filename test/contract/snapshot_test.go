@@ -151,6 +151,8 @@ func snapshotFile(e *env) {
 
 // snapshotRestore restores a store whose newest record was compacted away.
 func snapshotRestore(e *env) {
+	utility, etcd := harness.Tool(e, "etcdutl"), harness.Tool(e, "etcd")
+	e.beginPatience() // a new machine has just built them
 	e.put("a", "1")
 	e.put("b", "1")
 	e.del("b", "")
@@ -160,7 +162,7 @@ func snapshotRestore(e *env) {
 	must(e, os.WriteFile(path, e.mustSnapshot(), 0o600))
 	etcdutl := func(args ...string) string {
 		e.Helper()
-		out, err := exec.CommandContext(e.ctx, harness.Tool(e, "etcdutl"), args...).CombinedOutput()
+		out, err := exec.CommandContext(e.ctx, utility, args...).CombinedOutput()
 		if err != nil {
 			e.Fatalf("etcdutl %v: %v\n%s", args, err, out)
 		}
@@ -170,7 +172,7 @@ func snapshotRestore(e *env) {
 		e.Errorf("status: %s", out)
 	}
 	// etcd can use the snapshot, whichever server made it.
-	restored := harness.NewServer(e, harness.Etcd, harness.Tool(e, "etcd"))
+	restored := harness.NewServer(e, harness.Etcd, etcd)
 	peer := "unix://" + filepath.Join(restored.Dir, "peer.sock")
 	etcdutl("snapshot", "restore", path, "--data-dir", filepath.Join(restored.Dir, "data"),
 		"--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)
