@@ -34,12 +34,19 @@ const (
 // Size says how much to generate.
 type Size struct {
 	Objects, Versions, Edits  int
+	Definitions               int // of custom resources, each with a schema of 90 kB
 	LargeBytes, LargeVersions int
 	Compactions               int
 }
 
 // Day is a small cluster at 2.3 writes a second, not counting Leases.
-var Day = Size{Objects: 5000, Versions: 200_000, Edits: 300, LargeBytes: 1 << 20, LargeVersions: 1440, Compactions: 288}
+var Day = Size{Objects: 5000, Versions: 200_000, Edits: 300, Definitions: 30, LargeBytes: 1 << 20, LargeVersions: 1440, Compactions: 288}
+
+// Times returns the size of a cluster that is n times as large and as busy.
+func (s Size) Times(n int) Size {
+	s.Objects, s.Versions, s.Edits, s.Definitions = n*s.Objects, n*s.Versions, n*s.Edits, n*s.Definitions
+	return s
+}
 
 // Small is for tests.
 var Small = Size{Objects: 300, Versions: 4000, Edits: 30, LargeBytes: 64 << 10, LargeVersions: 150, Compactions: 24}
@@ -171,6 +178,13 @@ func (g *generator) populate() {
 		for i := range 4 {
 			add(object{kind: "Pod", namespace: namespace, name: fmt.Sprint(name, "-", i), items: 20, owner: "ReplicaSet"}, "kube-controller-manager")
 		}
+	}
+	for i := range g.Definitions {
+		name := fmt.Sprintf("ship%ds.example.com", i)
+		if i == 0 {
+			name = "policyreports.wgpolicyk8s.io"
+		}
+		add(object{kind: definitionKind, name: name, items: 400}, "helm")
 	}
 	add(object{kind: "Application", namespace: "team-2", name: "platform", items: g.LargeBytes / 141}, "helm")
 	add(object{kind: "Lease", namespace: "kube-node-lease", name: "node-1"}, "kubelet")

@@ -28,12 +28,15 @@ type manager struct {
 	at     time.Time
 }
 
+const definitionKind = "CustomResourceDefinition"
+
 // kinds has the API version and the key prefix of each kind.
 var kinds = map[string][2]string{
 	"Namespace": {"v1", "namespaces"}, "Pod": {"v1", "pods"}, "ConfigMap": {"v1", "configmaps"}, "Secret": {"v1", "secrets"},
 	"Service": {"v1", "services/specs"}, "Deployment": {"apps/v1", "deployments"}, "ReplicaSet": {"apps/v1", "replicasets"},
 	"Lease": {"coordination.k8s.io/v1", "leases"}, "Application": {"argoproj.io/v1alpha1", "argoproj.io/applications"},
 	"PolicyReport": {"wgpolicyk8s.io/v1alpha2", "wgpolicyk8s.io/policyreports"},
+	definitionKind: {"apiextensions.k8s.io/v1", "apiextensions.k8s.io/customresourcedefinitions"},
 }
 
 func (o *object) key() string { return path.Join("/registry", kinds[o.kind][1], o.namespace, o.name) }
@@ -73,7 +76,7 @@ func pair(number protowire.Number, name, value string) string {
 
 // value encodes the object as kube-apiserver stores it.
 func (o *object) value() string {
-	if o.kind == "Application" || o.kind == "PolicyReport" {
+	if o.kind == "Application" || o.kind == "PolicyReport" || o.kind == definitionKind {
 		return o.json()
 	}
 	return "k8s\x00" + pair(1, kinds[o.kind][0], o.kind) + field(2, field(1, o.metadata()), o.body())
@@ -142,6 +145,9 @@ func (o *object) json() string {
 	}
 	b := fmt.Appendf(make([]byte, 0, 2000+150*o.items), `{"apiVersion":%q,"kind":%q,"metadata":{"creationTimestamp":%q,"managedFields":[%s],"name":%q,"namespace":%q,"uid":"%032x"},`,
 		kinds[o.kind][0], o.kind, o.created.Format(time.RFC3339), strings.Join(managers, ","), o.name, o.namespace, o.uid)
+	if o.kind == definitionKind {
+		return string(b) + o.definition()
+	}
 	b = fmt.Appendf(b, `"spec":{"revision":"v%d"},"status":{"resources":[`, o.edits)
 	for i := range o.items {
 		health := "Healthy"
@@ -154,4 +160,18 @@ func (o *object) json() string {
 		}
 	}
 	return string(fmt.Appendf(b[:len(b)-1], `],"summary":%d}}`, o.updates))
+}
+
+// definition returns what follows the metadata of a custom resource definition.
+func (o *object) definition() string {
+	plural, group, _ := strings.Cut(o.name, ".")
+	fields := make([]string, o.items)
+	for i := range fields {
+		const properties = `{"name":{"type":"string"},"value":{"type":"string"}}`
+		description := strings.Repeat("What this field does, at some length. ", 3)
+		fields[i] = fmt.Sprintf(`%q:{"description":%q,"properties":%s,"type":"object"}`, o.text(i), description, properties)
+	}
+	return fmt.Sprintf(`"spec":{"group":%q,"names":{"kind":%q,"plural":%q},"scope":"Namespaced",`+
+		`"versions":[{"name":"v1alpha2","schema":{"openAPIV3Schema":{"properties":{%s},"type":"object"}},"served":true,"storage":true}]}}`,
+		group, strings.ToUpper(plural[:1])+strings.TrimSuffix(plural[1:], "s"), plural, strings.Join(fields, ","))
 }

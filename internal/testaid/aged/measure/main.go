@@ -33,17 +33,17 @@ const retention = 30 * time.Hour
 func main() {
 	dir := flag.String("dir", os.TempDir(), "`directory` for the stores, which are reused for five hours")
 	program := flag.String("keelson", "bin/keelson", "the `program` to measure")
-	versions := flag.Int("versions", aged.Day.Versions, "the number of versions in the day")
+	scale := flag.Int("scale", 1, "the size of the cluster, in units of 5,000 objects and 200,000 versions")
 	rounds := flag.Int("rounds", 3, "how often each question is asked; generate with 0 first, since a child process inherits the peak memory")
 	distance := flag.Duration("postgres", 0, "use a temporary PostgreSQL with this round-trip `time`, instead of SQLite")
 	flag.Parse()
-	b := bench{program: *program, dir: filepath.Join(*dir, fmt.Sprint("aged-", *versions))}
+	b := bench{program: *program, dir: filepath.Join(*dir, fmt.Sprint("aged-", *scale))}
 	run := b.run
 	if *distance > 0 {
 		b.distance = *distance
 		run = b.runDistant
 	}
-	if err := run(context.Background(), *versions, *rounds); err != nil {
+	if err := run(context.Background(), *scale, *rounds); err != nil {
 		fmt.Fprintln(os.Stderr, "aged:", err)
 		os.Exit(1)
 	}
@@ -60,7 +60,7 @@ type bench struct {
 
 func (b bench) endpoint() string { return "unix://" + b.dir + "/socket" }
 
-func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err error) {
+func (b bench) generate(ctx context.Context, scale int) (s aged.Store, err error) {
 	file := filepath.Join(b.dir, "store.json")
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &s) == nil && time.Since(s.End) < 5*time.Hour {
 		return s, nil
@@ -71,10 +71,9 @@ func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err er
 	if err := os.MkdirAll(b.dir, 0o700); err != nil {
 		return s, err
 	}
-	cfg, size := embed.DefaultConfig(), aged.Day
+	cfg, size := embed.DefaultConfig(), aged.Day.Times(scale)
 	cfg.DataDir, cfg.ListenClientURLs, cfg.HistoryRetention, cfg.Logger = b.dir+"/data", []string{b.endpoint()}, retention, testaid.NoLog()
 	cfg.Datastore = cmp.Or(b.datastore, cfg.Datastore)
-	size.Versions = versions
 	if s, err = aged.Generate(ctx, cfg, size); err != nil {
 		return s, err
 	}
@@ -85,8 +84,8 @@ func (b bench) generate(ctx context.Context, versions int) (s aged.Store, err er
 	return s, os.WriteFile(file, text, 0o600)
 }
 
-func (b bench) run(ctx context.Context, versions, rounds int) error {
-	s, err := b.generate(ctx, versions)
+func (b bench) run(ctx context.Context, scale, rounds int) error {
+	s, err := b.generate(ctx, scale)
 	if err != nil || rounds == 0 {
 		return err
 	}
@@ -96,7 +95,7 @@ func (b bench) run(ctx context.Context, versions, rounds int) error {
 	if b.link != nil {
 		columns = "round trips | new connections"
 	}
-	fmt.Fprintf(os.Stdout, "| %d versions | time | CPU | %s |\n|---|---|---|---|---|\n", versions, columns)
+	fmt.Fprintf(os.Stdout, "| %d objects | time | CPU | %s |\n|---|---|---|---|---|\n", scale*aged.Day.Objects, columns)
 	for _, question := range []string{
 		"log -A --since=5s", "log -A --since=5m", "log -n " + aged.Namespace + " --since=1h", "log deploy/app-1 -n " + aged.Namespace,
 		"log -A --since=1h --operations", "log -n " + aged.Namespace + " --operations",
