@@ -23,6 +23,7 @@ import (
 	"context"
 	"slices"
 	"sort"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -42,6 +43,7 @@ type answer struct {
 	hidden  int64
 	pinned  []int64         // for Query_LATEST
 	facts   map[int64]facts // of versions in the log, by Ref
+	next    int64           // the first revision after the window; 0 if the window has all the rest
 	page    page
 }
 
@@ -113,13 +115,12 @@ func (a *answer) byPick(ctx context.Context, packs []*pack.Pack) error {
 		}
 	}
 	choose, needsFacts := a.rule(pick)
-	if err := a.describeLog(needsFacts); err != nil {
-		return err
-	}
-	if choose != nil {
-		if err := a.byRevision(ctx, packs, choose); err != nil {
+	if choose == nil {
+		if err := a.describeLog(needsFacts); err != nil {
 			return err
 		}
+	} else if err := a.byRevision(ctx, packs, choose, needsFacts); err != nil {
+		return err
 	}
 	if a.Pick == historypb.Query_WRITES {
 		return a.tally(ctx, packs, choose == nil)
@@ -173,57 +174,88 @@ func (a *answer) byKey(ctx context.Context, packs []*pack.Pack) error {
 	return a.page.flush()
 }
 
-// byRevision sends the first window of the chosen versions.
-func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose chooser) error {
-	var window []*item
-	var next int64 // the first revision after the window, once it has overflowed
-	order := func() {
-		slices.SortFunc(window, func(x, y *item) int {
-			if by := cmp.Compare(x.version.Revision, y.version.Revision); by != 0 {
-				return by
-			}
-			// Only the key gives an order that lasts when a compaction moves versions.
-			return cmp.Or(cmp.Compare(x.key, y.key), cmp.Compare(x.version.Ref, y.version.Ref))
-		})
+// byRevision sends the first window of the chosen versions. It finds the end of that window first, so that it
+// reads only the facts that the window needs.
+func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose chooser, needsFacts func([]pack.Version) bool) error {
+	if err := a.findNext(ctx, packs, choose); err != nil {
+		return err
 	}
-	limit := 2 * windowSize
-	err := a.scan(ctx, packs, func(key string, versions []pack.Version) error {
-		choose(versions, func(i int, d detail) {
-			if v := &versions[i]; !a.selects(v) || next != 0 && v.Revision >= next {
-				return
-			}
-			window = append(window, newItem(key, versions, i, d, a.Before))
-			if len(window) < limit {
-				return
-			}
-			order()
-			next = max(window[windowSize].version.Revision, a.From) + 1
-			window = slices.DeleteFunc(window, func(it *item) bool { return it.version.Revision >= next })
-			limit = 2 * len(window) // a revision is never split
-		})
-		return nil
+	if err := a.describeLog(needsFacts); err != nil {
+		return err
+	}
+	var window []*item
+	err := a.scanChosen(ctx, packs, choose, func(key string, versions []pack.Version, i int, d detail) {
+		window = append(window, newItem(key, versions, i, d, a.Before))
 	})
 	if err != nil {
 		return err
 	}
-	order()
+	slices.SortFunc(window, func(x, y *item) int {
+		if by := cmp.Compare(x.version.Revision, y.version.Revision); by != 0 {
+			return by
+		}
+		// Only the key gives an order that lasts when a compaction moves versions.
+		return cmp.Or(cmp.Compare(x.key, y.key), cmp.Compare(x.version.Ref, y.version.Ref))
+	})
 	for _, it := range window {
 		if err := a.page.add(it); err != nil {
 			return err
 		}
 	}
-	if err := a.page.flush(); err != nil || next == 0 {
+	if err := a.page.flush(); err != nil || a.next == 0 {
 		return err
 	}
-	return a.page.send(&historypb.VersionsResponse{Next: next})
+	return a.page.send(&historypb.VersionsResponse{Next: a.next})
 }
 
-func (a *answer) selects(v *pack.Version) bool {
-	if v.Last <= a.After || v.Last < a.From {
+// findNext sets a.next if the chosen versions overflow a window.
+func (a *answer) findNext(ctx context.Context, packs []*pack.Pack, choose chooser) error {
+	var revisions []int64
+	limit := 2 * windowSize
+	return a.scanChosen(ctx, packs, choose, func(_ string, versions []pack.Version, i int, _ detail) {
+		revisions = append(revisions, versions[i].Revision)
+		if len(revisions) < limit {
+			return
+		}
+		slices.Sort(revisions)
+		a.next = max(revisions[windowSize], a.From) + 1
+		end, _ := slices.BinarySearch(revisions, a.next)
+		revisions, limit = revisions[:end], 2*end // a revision is never split
+	})
+}
+
+// scanChosen calls fn with the chosen versions that the query selects, key by key.
+func (a *answer) scanChosen(ctx context.Context, packs []*pack.Pack, choose chooser, fn func(string, []pack.Version, int, detail)) error {
+	return a.scan(ctx, packs, func(key string, versions []pack.Version) error {
+		if !slices.ContainsFunc(versions, a.inWindow) {
+			return nil
+		}
+		choose(versions, func(i int, d detail) {
+			if a.inWindow(versions[i]) && !a.isOthersStatus(versions, i) {
+				fn(key, versions, i, d)
+			}
+		})
+		return nil
+	})
+}
+
+func (a *answer) inWindow(v pack.Version) bool {
+	if v.Last <= a.After || v.Last < a.From || a.next != 0 && v.Revision >= a.next {
 		return false
 	}
 	_, listed := slices.BinarySearch(a.Revisions, v.Revision)
 	return listed || len(a.Revisions) == 0
+}
+
+// isOthersStatus reports whether Query.writers leaves a version out.
+func (a *answer) isOthersStatus(versions []pack.Version, i int) bool {
+	writer := versions[i].Writer
+	if len(a.Writers) == 0 || writer == "" || !statusOnly(versions, i) {
+		return false
+	}
+	return !slices.ContainsFunc(a.Writers, func(start string) bool {
+		return strings.EqualFold(start, writer[:min(len(start), len(writer))])
+	})
 }
 
 // moment answers Query_MOMENT. It does not assume that times rise with revisions.
@@ -282,5 +314,5 @@ func (a *answer) moment(ctx context.Context) error {
 				take(i, full)
 			}
 		}
-	})
+	}, nil)
 }

@@ -25,10 +25,13 @@ type item struct {
 	before   *pack.Version // if its value is to be sent
 	detail   detail
 	turnover bool
+
+	subresource bool // see historypb.Version.StatusSubresource
 }
 
 func newItem(key string, versions []pack.Version, i int, d detail, before bool) *item {
 	it := &item{key: key, version: versions[i], detail: d}
+	it.subresource = it.version.Is(pack.Status) && statusOnly(versions, i)
 	it.version.Flags |= pack.Status.If(statusOnly(versions, i))
 	if i > 0 && !versions[i-1].Is(pack.Deleted) {
 		it.turnover = it.version.Is(pack.Deleted) && versions[i-1].Is(pack.Turnover)
@@ -70,7 +73,7 @@ func (p *page) add(it *item) error {
 	m := &historypb.Version{
 		Key: []byte(it.key), ModRevision: v.Revision, Time: v.Time, Deleted: v.Is(pack.Deleted),
 		Brief: it.detail != full, Status: v.Is(pack.Status), Deleting: v.Is(pack.Deleting), Turnover: it.turnover || v.Is(pack.Turnover),
-		Writer: []byte(v.Writer), Size: v.Size,
+		Writer: []byte(v.Writer), Size: v.Size, StatusSubresource: it.subresource,
 	}
 	if v.Is(pack.Created) {
 		m.CreateRevision = v.Revision

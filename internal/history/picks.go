@@ -28,7 +28,7 @@ var onlyIfLong = []historypb.Query_Pick{
 // rule returns how to answer a pick that history.proto describes, and for which keys it needs facts.
 func (a *answer) rule(pick historypb.Query_Pick) (choose chooser, needsFacts func(inLog []pack.Version) bool) {
 	changed := func(inLog []pack.Version) bool { return len(inLog) > 1 }
-	always := func([]pack.Version) bool { return true }
+	shown := func(inLog []pack.Version) bool { return slices.ContainsFunc(inLog, a.inWindow) }
 	switch pick {
 	case historypb.Query_OUTLINE:
 		return outline, changed
@@ -39,14 +39,17 @@ func (a *answer) rule(pick historypb.Query_Pick) (choose chooser, needsFacts fun
 	case historypb.Query_LATEST:
 		return a.latest, changed
 	case historypb.Query_EDITS:
-		return edits, always
+		return edits, shown
 	case historypb.Query_ACTIVITY:
-		return a.activity, always
+		return a.activity, shown
 	case historypb.Query_INDEX:
-		return index, always
+		return index, shown
 	case historypb.Query_WRITES:
-		return nil, always
+		return nil, shown
 	default:
+		if len(a.Writers) > 0 {
+			return all, shown
+		}
 		return all, nil
 	}
 }

@@ -188,7 +188,10 @@ type Query struct {
 	IgnoreStatus bool `protobuf:"varint,20,opt,name=ignore_status,json=ignoreStatus,proto3" json:"ignore_status,omitempty"`
 	// Answers with the directories, such as the Events of a namespace, whose versions were only
 	// counted. Each comes as the key of a tally. Earlier releases ignore it.
-	Unkept        bool `protobuf:"varint,21,opt,name=unkept,proto3" json:"unkept,omitempty"`
+	Unkept bool `protobuf:"varint,21,opt,name=unkept,proto3" json:"unkept,omitempty"`
+	// If there are any, a status update is left out if its writer is known and begins with none
+	// of these, in any case. Earlier releases ignore it.
+	Writers       []string `protobuf:"bytes,22,rep,name=writers,proto3" json:"writers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +301,13 @@ func (x *Query) GetUnkept() bool {
 		return x.Unkept
 	}
 	return false
+}
+
+func (x *Query) GetWriters() []string {
+	if x != nil {
+		return x.Writers
+	}
+	return nil
 }
 
 // Range is a range of keys, as in etcd's RangeRequest.
@@ -617,9 +627,12 @@ type Version struct {
 	Writer []byte `protobuf:"bytes,15,opt,name=writer,proto3" json:"writer,omitempty"`
 	Size   int32  `protobuf:"varint,16,opt,name=size,proto3" json:"size,omitempty"`
 	// The thinned versions were purged on request.
-	Purged        bool `protobuf:"varint,20,opt,name=purged,proto3" json:"purged,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Purged bool `protobuf:"varint,20,opt,name=purged,proto3" json:"purged,omitempty"`
+	// It changed only the status, and through that subresource, so the managers of the other
+	// fields are the same. Earlier releases never set it.
+	StatusSubresource bool `protobuf:"varint,21,opt,name=status_subresource,json=statusSubresource,proto3" json:"status_subresource,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Version) Reset() {
@@ -771,6 +784,13 @@ func (x *Version) GetPurged() bool {
 	return false
 }
 
+func (x *Version) GetStatusSubresource() bool {
+	if x != nil {
+		return x.StatusSubresource
+	}
+	return false
+}
+
 // Gap is a span of revisions whose writes are lost, discarded or unknown. The states at after
 // and at until are exact, and no state between them is.
 type Gap struct {
@@ -850,7 +870,7 @@ const file_internal_history_historypb_history_proto_rawDesc = "" +
 	"(internal/history/historypb/history.proto\x12\x12keelson.history.v1\"u\n" +
 	"\x0fVersionsRequest\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.keelson.history.v1.RangeR\x06ranges\x12/\n" +
-	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xc6\x03\n" +
+	"\x05query\x18\x02 \x01(\v2\x19.keelson.history.v1.QueryR\x05query\"\xe0\x03\n" +
 	"\x05Query\x122\n" +
 	"\x04pick\x18\x01 \x01(\x0e2\x1e.keelson.history.v1.Query.PickR\x04pick\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x14\n" +
@@ -862,7 +882,8 @@ const file_internal_history_historypb_history_proto_rawDesc = "" +
 	"\x06before\x18\b \x01(\bR\x06before\x12\x1b\n" +
 	"\tkeys_only\x18\t \x01(\bR\bkeysOnly\x12#\n" +
 	"\rignore_status\x18\x14 \x01(\bR\fignoreStatus\x12\x16\n" +
-	"\x06unkept\x18\x15 \x01(\bR\x06unkept\"\x8c\x01\n" +
+	"\x06unkept\x18\x15 \x01(\bR\x06unkept\x12\x18\n" +
+	"\awriters\x18\x16 \x03(\tR\awriters\"\x8c\x01\n" +
 	"\x04Pick\x12\a\n" +
 	"\x03ALL\x10\x00\x12\t\n" +
 	"\x05STATE\x10\x01\x12\v\n" +
@@ -900,7 +921,7 @@ const file_internal_history_historypb_history_proto_rawDesc = "" +
 	"\tcompacted\x18\x02 \x01(\x03R\tcompacted\x12\x16\n" +
 	"\x06oldest\x18\x03 \x01(\x03R\x06oldest\x12\x18\n" +
 	"\aqueries\x18\x04 \x01(\bR\aqueries\x12+\n" +
-	"\x04gaps\x18\b \x03(\v2\x17.keelson.history.v1.GapR\x04gaps\"\xd2\x03\n" +
+	"\x04gaps\x18\b \x03(\v2\x17.keelson.history.v1.GapR\x04gaps\"\x81\x04\n" +
 	"\aVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12!\n" +
@@ -919,7 +940,8 @@ const file_internal_history_historypb_history_proto_rawDesc = "" +
 	"\bturnover\x18\x0e \x01(\bR\bturnover\x12\x16\n" +
 	"\x06writer\x18\x0f \x01(\fR\x06writer\x12\x12\n" +
 	"\x04size\x18\x10 \x01(\x05R\x04size\x12\x16\n" +
-	"\x06purged\x18\x14 \x01(\bR\x06purgedB\t\n" +
+	"\x06purged\x18\x14 \x01(\bR\x06purged\x12-\n" +
+	"\x12status_subresource\x18\x15 \x01(\bR\x11statusSubresourceB\t\n" +
 	"\a_before\"]\n" +
 	"\x03Gap\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x03R\x05after\x12\x14\n" +

@@ -34,7 +34,7 @@ func WithArchive(ctx context.Context, r Reader, blobs archive.Blobs, aside snaps
 		return r, nil
 	}
 	s := &storedHistory{Reader: r, blobs: blobs, view: view, aside: aside}
-	return &queryReader{retained{s, compacted, view.Oldest(), jumpsOf(queries.Gaps(view.Gaps(), 0))}, s.call, make(map[Range][][]byte)}, nil
+	return &queryReader{retained{s, compacted, view.Oldest(), jumpsOf(queries.Gaps(view.Gaps(), 0))}, s.call, make(keyCache)}, nil
 }
 
 // storedHistory answers queries without a server.

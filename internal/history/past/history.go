@@ -59,7 +59,7 @@ func addHistoryService(ctx context.Context, s *server) (Reader, error) {
 		return nil, errNoQueries
 	}
 	s.keelson = true
-	return &queryReader{l, s.callVersions, make(map[Range][][]byte)}, nil
+	return &queryReader{l, s.callVersions, make(keyCache)}, nil
 }
 
 var errNoQueries = errors.New("the server's release of keelson is too old for this command: upgrade the server")

@@ -89,6 +89,7 @@ func (v *Version) Missing() error {
 // Brief describes a version of a Kubernetes object without its values.
 type Brief struct {
 	Status   bool // it wrote the status
+	Isolated bool // it wrote only the status subresource, so the other field managers are the same
 	Deleting bool // the object's deletion has begun
 	Turnover bool // it wrote or deleted an object that a controller replaces routinely
 
@@ -170,6 +171,7 @@ type Selection struct {
 	Until     time.Time // nor later ones
 	After     int64     // nor those up to this revision
 	Revisions []int64   // if there are any, only these are needed; ascending
+	Writers   []string  // if there are any, only the status updates of the writers whose names begin with one are needed
 }
 
 // In selects all keys in the ranges.

@@ -21,7 +21,7 @@ type queryReader struct {
 	retained
 	call func(context.Context, *historypb.VersionsRequest, func(*historypb.VersionsResponse) error) error
 
-	keys map[Range][][]byte // of the ranges that were listed in full, since undelete and diff ask several times
+	keys keyCache
 }
 
 // Live implements Reader.
@@ -37,16 +37,22 @@ func (r *queryReader) Live(ctx context.Context, sel Selection, revision int64, f
 	}
 	for i, one := range sel.Ranges {
 		q := &historypb.Query{Pick: historypb.Query_STATE, Until: revision, Oldest: r.oldest, IgnoreStatus: sel.IgnoreStatus}
-		if err := r.ask(ctx, Selection{Ranges: []Range{one}, Match: sel.Match}, q, func(v *Version) error {
-			if first, _ := sel.find(v.Key); first != i {
-				return nil
-			}
-			if err := sel.checkThinned(v, revision); err != nil {
+		runs, err := r.narrow(ctx, Selection{Ranges: []Range{one}, Match: sel.Match}, q)
+		if err != nil {
+			return err
+		}
+		for part := range slices.Chunk(runs, maxRuns) {
+			if err := r.ask(ctx, sel, join(part), q, func(v *Version) error {
+				if first, _ := sel.find(v.Key); first != i {
+					return nil
+				}
+				if err := sel.checkThinned(v, revision); err != nil {
+					return err
+				}
+				return fn(v)
+			}); err != nil {
 				return err
 			}
-			return fn(v)
-		}); err != nil {
-			return err
 		}
 	}
 	return nil
@@ -58,7 +64,7 @@ func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Vers
 	newest, _ := r.Revisions()
 	q := &historypb.Query{
 		Pick: historypb.Query_Pick(sel.Pick), After: sel.After, Until: newest, Oldest: r.oldest,
-		Revisions: sel.Revisions, Time: sel.Since.Unix(), Before: sel.Before, IgnoreStatus: sel.IgnoreStatus,
+		Revisions: sel.Revisions, Time: sel.Since.Unix(), Before: sel.Before, IgnoreStatus: sel.IgnoreStatus, Writers: sel.Writers,
 	}
 	if err := r.reportUnkept(ctx, sel, &historypb.Query{After: sel.After, Until: newest}); err != nil {
 		return err
@@ -77,14 +83,17 @@ func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Vers
 		}
 		q.Until = cmp.Or(next, newest)
 	}
-	return r.ask(ctx, sel, q, fn)
+	runs, err := r.narrow(ctx, sel, q)
+	if err != nil {
+		return err
+	}
+	return r.ask(ctx, sel, join(runs), q, fn)
 }
 
 // around returns the last selected revision up to a Unix time and the first one after it; 0 if there is none.
 func (r *queryReader) around(ctx context.Context, sel Selection, at int64) (last, next int64, err error) {
 	newest, _ := r.Revisions()
-	narrowed, others := r.knownRuns(sel)
-	err = r.stream(ctx, slices.Concat(narrowed, others), &historypb.Query{Pick: historypb.Query_MOMENT, Until: newest, Time: at}, func(v *Version) error {
+	err = r.stream(ctx, sel.Ranges, &historypb.Query{Pick: historypb.Query_MOMENT, Until: newest, Time: at}, func(v *Version) error {
 		if v.Time.Unix() <= at {
 			last = max(last, v.Revision)
 		} else {
@@ -95,11 +104,8 @@ func (r *queryReader) around(ctx context.Context, sel Selection, at int64) (last
 	return last, next, err
 }
 
-func (r *queryReader) ask(ctx context.Context, sel Selection, q *historypb.Query, fn func(*Version) error) error {
-	ranges, err := r.narrow(ctx, sel, q)
-	if err != nil {
-		return err
-	}
+// ask calls fn with the selected versions of the ranges.
+func (r *queryReader) ask(ctx context.Context, sel Selection, ranges []Range, q *historypb.Query, fn func(*Version) error) error {
 	return r.stream(ctx, ranges, q, func(v *Version) error {
 		if _, ok := sel.find(v.Key); !ok {
 			return nil
@@ -109,74 +115,28 @@ func (r *queryReader) ask(ctx context.Context, sel Selection, q *historypb.Query
 	})
 }
 
-const (
-	maxRuns      = 1000 // keeps a request far below the size limit
-	maxKnownKeys = 100_000
-)
-
-// runs collects the ranges of neighboring keys that a selection matches. Values of the others are then not read.
-type runs struct {
-	ranges []Range
-	open   bool // the next key may extend the last one
-}
-
-func (r *runs) add(key []byte, matches bool) {
-	switch {
-	case matches && r.open:
-		r.ranges[len(r.ranges)-1].End = Key(string(key)).End
-	case matches:
-		r.ranges, r.open = append(r.ranges, Key(string(key))), true
-	case len(r.ranges) < maxRuns:
-		r.open = false
-	}
-}
-
-// knownRuns narrows the ranges whose keys are known, and also returns the others.
-func (r *queryReader) knownRuns(sel Selection) (narrowed, others []Range) {
-	if sel.Match == nil {
-		return sel.Ranges, nil
+// narrow returns the keys to ask for. To apply sel.Match, it lists the keys that q can return.
+func (r *queryReader) narrow(ctx context.Context, sel Selection, q *historypb.Query) (all []run, _ error) {
+	query := &historypb.Query{KeysOnly: true, After: q.After, Oldest: r.oldest}
+	query.Until, _ = r.Revisions()
+	if q.Pick == historypb.Query_STATE {
+		query.Pick, query.Until = q.Pick, q.Until
 	}
 	for _, one := range sel.Ranges {
-		keys, known := r.keys[one]
-		if !known {
-			others = append(others, one)
-		}
-		var found runs
-		for _, key := range keys {
-			found.add(key, sel.Match(key))
-		}
-		narrowed = append(narrowed, found.ranges...)
-	}
-	return narrowed, others
-}
-
-// narrow returns the ranges to ask for. It lists the keys that it does not know.
-func (r *queryReader) narrow(ctx context.Context, sel Selection, q *historypb.Query) ([]Range, error) {
-	narrowed, others := r.knownRuns(sel)
-	newest, _ := r.Revisions()
-	for _, one := range others {
-		if one == Key(one.From) || q.Pick == historypb.Query_DELETIONS && !q.Before {
-			narrowed = append(narrowed, one)
+		if sel.Match == nil || one == Key(one.From) || q.Pick == historypb.Query_DELETIONS && !q.Before {
+			all = append(all, run{Range: one})
 			continue
 		}
-		var found runs
-		var keys [][]byte
-		listing := &historypb.Query{KeysOnly: true, After: q.After, Until: newest, Oldest: r.oldest}
-		if err := r.stream(ctx, []Range{one}, listing, func(v *Version) error {
-			found.add(v.Key, sel.Match(v.Key))
-			if len(keys) < maxKnownKeys {
-				keys = append(keys, v.Key)
-			}
-			return nil
-		}); err != nil {
+		id := listing{Range: one, after: query.After, revision: query.Until, state: query.Pick == historypb.Query_STATE}
+		runs, err := r.keys.runs(ctx, id, sel.Match, func(add func([]byte) error) error {
+			return r.stream(ctx, []Range{one}, query, func(v *Version) error { return add(v.Key) })
+		})
+		if err != nil {
 			return nil, err
 		}
-		narrowed = append(narrowed, found.ranges...)
-		if q.After == 0 && len(keys) < maxKnownKeys {
-			r.keys[one] = keys
-		}
+		all = append(all, runs...)
 	}
-	return narrowed, nil
+	return all, nil
 }
 
 // maxStalls is how often in a row a call may fail without progress.
@@ -268,7 +228,10 @@ func versionsIn(resp *historypb.VersionsResponse) iter.Seq[*Version] {
 				Time: timeOf(m.Time), Before: m.Before, Thinned: m.Thinned, ThinnedUntil: m.ThinnedUntil, Purged: m.Purged,
 			}
 			if m.Brief {
-				v.Brief = &Brief{Status: m.Status, Deleting: m.Deleting, Turnover: m.Turnover, Writer: string(m.Writer), Size: int64(m.Size)}
+				v.Brief = &Brief{
+					Status: m.Status, Isolated: m.StatusSubresource, Deleting: m.Deleting, Turnover: m.Turnover,
+					Writer: string(m.Writer), Size: int64(m.Size),
+				}
 			}
 			if !yield(v) {
 				return

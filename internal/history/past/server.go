@@ -31,13 +31,15 @@ type server struct {
 	oldEtcd   bool // see isOldEtcd
 	keelson   bool
 	cutOff    bool // from its database
+	local     bool // its requests are serializable
+	listed    keyCache
 }
 
 // OpenServer returns a Reader of the server that client is connected to. The Reader shows what
 // is there now, not what is written later. Closing it closes the client. A serializable Reader lacks
 // the times of versions and the retained history, which a server shows only while it has a leader.
 func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOptions) (Reader, error) {
-	s := &server{client: client}
+	s := &server{client: client, local: opt.Serializable, listed: make(keyCache)}
 	if err := s.open(ctx, opt); err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -126,7 +128,7 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 		if sel.Match == nil || keys.IsKine() {
 			err = s.each(ctx, keys, r.From, r.End, visit)
 		} else {
-			err = s.readMatchingRuns(ctx, keys, r, sel.Match, func(from, end string) error { return s.each(ctx, keys, from, end, visit) })
+			err = s.eachMatching(ctx, keys, r, sel.Match, visit)
 		}
 		if err != nil {
 			return err
@@ -150,31 +152,53 @@ func (s *server) each(ctx context.Context, keys *remote.Reader, from, end string
 	return keys.Each(ctx, from, end, fn, opts...)
 }
 
-// readMatchingRuns lists the keys of r without values, and calls read for each run of neighbours that
-// match. Values of other keys are not transferred.
-func (s *server) readMatchingRuns(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, read func(from, end string) error) error {
-	var first, last string
-	end := func() error {
-		if first == "" {
-			return nil
+// batchKeys is how many scattered keys one request reads. etcd allows 128 operations in a transaction by default.
+const batchKeys = 64
+
+// eachMatching lists the keys of r without values, and calls fn with those that match. Values of other keys are not transferred.
+func (s *server) eachMatching(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, fn func(*mvccpb.KeyValue) error) error {
+	runs, err := s.listed.runs(ctx, listing{Range: r, revision: keys.Revision(), state: true}, match, func(add func([]byte) error) error {
+		return s.each(ctx, keys, r.From, r.End, func(kv *mvccpb.KeyValue) error { return add(kv.Key) }, clientv3.WithKeysOnly())
+	})
+	for err == nil && len(runs) > 0 {
+		n := 1
+		for total := runs[0].keys; n < len(runs) && total+runs[n].keys <= batchKeys; n++ {
+			total += runs[n].keys
 		}
-		from := first
-		first = ""
-		return read(from, last+"\x00")
+		err = s.readBatch(ctx, keys, runs[:n], fn)
+		runs = runs[n:]
 	}
-	err := s.each(ctx, keys, r.From, r.End, func(kv *mvccpb.KeyValue) error {
-		if !match(kv.Key) {
-			return end()
+	return err
+}
+
+// readBatch reads several runs in one request. If the server refuses that, it reads one at a time, and so reports the usual errors.
+func (s *server) readBatch(ctx context.Context, keys *remote.Reader, runs []run, fn func(*mvccpb.KeyValue) error) error {
+	var answers []*pb.ResponseOp
+	if len(runs) > 1 {
+		request := new(pb.TxnRequest)
+		for _, r := range runs {
+			get := &pb.RangeRequest{Key: []byte(r.From), RangeEnd: []byte(r.End), Revision: keys.Revision(), Serializable: s.local || s.keelson}
+			request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
 		}
-		if last = string(kv.Key); first == "" {
-			first = last
-		}
-		return nil
-	}, clientv3.WithKeysOnly())
-	if err != nil {
-		return err
+		wait := waiting.For(ctx, remote.Awaited(strings.Join(s.client.Endpoints(), ",")))
+		resp, _ := pb.NewKVClient(s.client.ActiveConnection()).Txn(ctx, request, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+		wait.End()
+		answers = resp.GetResponses()
 	}
-	return end()
+	for i, r := range runs {
+		if len(answers) != len(runs) {
+			if err := s.each(ctx, keys, r.From, r.End, fn); err != nil {
+				return err
+			}
+			continue
+		}
+		for _, kv := range answers[i].GetResponseRange().GetKvs() {
+			if err := fn(kv); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func versionOfKV(kv *mvccpb.KeyValue) Version {
@@ -184,12 +208,16 @@ func versionOfKV(kv *mvccpb.KeyValue) Version {
 // Versions implements Reader. It reads the keys at the compact revision, and then the
 // changes.
 func (s *server) Versions(ctx context.Context, sel Selection, fn func(*Version) error) error {
-	if s.compacted > max(sel.After, 0) {
+	after := max(sel.After, 0)
+	if len(sel.Revisions) > 0 {
+		after = max(after, sel.Revisions[0]-1)
+	}
+	if s.compacted > after && sel.Pick != PickMoment { // the state has no times, so it dates no revision
 		if err := s.Live(ctx, sel, s.compacted, fn); err != nil {
 			return explainCompaction(err)
 		}
 	}
-	err := s.permittedChanges(ctx, sel, max(s.compacted, sel.After, 1), func(ev *mvccpb.Event) error {
+	err := s.permittedChanges(ctx, sel, max(s.compacted, after, 1), func(ev *mvccpb.Event) error {
 		v := versionOfKV(ev.Kv)
 		if ev.Type == mvccpb.Event_DELETE {
 			v = Version{Key: ev.Kv.Key, Revision: ev.Kv.ModRevision, Deleted: true}
@@ -262,7 +290,10 @@ const (
 // was opened. It avoids the client's Watch, which buffers without limit if fn is slow.
 func (s *server) changes(ctx context.Context, sel Selection, revision int64, fn func(*mvccpb.Event) error) error {
 	newest, hull := s.keys.Revision(), sel.span()
-	if revision > newest || s.oldEtcd && revision == newest { // the first or the compact revision may have no event
+	if n := len(sel.Revisions); n > 0 {
+		newest = min(newest, sel.Revisions[n-1])
+	}
+	if revision > newest || s.oldEtcd && revision == s.keys.Revision() { // the first or the compact revision may have no event
 		return nil
 	}
 	if s.oldEtcd { // the only sign of the end is the event of the newest revision, whatever its key
