@@ -83,6 +83,7 @@ func compare(ctx context.Context, cmd *cobra.Command, flags *source.Flags, m sou
 	if _, oldest := m.First.Revisions(); fromOldest && oldest > 1 {
 		cli.Notef(cmd, "%s, so earlier changes are not shown; a backup may have them (--from)", m.First.HistoryStart())
 	}
+	m.First.SkipManaged, m.Second.SkipManaged = true, true
 	d := query.Diff{First: m.First.Store, Second: m.Second.Store, Revision: m.Revision, Summary: summary}
 	differing, err := d.Differing(ctx, what)
 	defer func() { err = cmp.Or(err, errors.Join(d.Thinned.Err(), d.Unkept.Check(d.First, what))) }()

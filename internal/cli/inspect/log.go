@@ -189,6 +189,11 @@ func (l *logger) align(cells []string) string {
 }
 
 func (l *logger) printVersions(ctx context.Context, all *source.Reader, s past.Selection) (stored bool, err error) {
+	if all.Audit == nil && !l.by.Match() { // otherwise a change without the writer in its metadata may be selected
+		for _, name := range l.by {
+			s.Writers = append(s.Writers, strings.TrimSpace(name))
+		}
+	}
 	parts := 0
 	write := func(lines []*query.LogLine) error {
 		parts++

@@ -15,6 +15,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/change"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
@@ -124,7 +125,7 @@ func (m *Diff) Each(ctx context.Context, s past.Selection, differing map[string]
 }
 
 // describe returns how the two sides of a key differ, or zero. One side may be nil.
-func (m *Diff) describe(a, b *Entry) (d Difference, _ error) {
+func (m *Diff) describe(a, b *Entry) (d Difference, err error) {
 	if a != nil {
 		a = m.First.Peek(&a.Version)
 	}
@@ -132,9 +133,12 @@ func (m *Diff) describe(a, b *Entry) (d Difference, _ error) {
 	if (a == nil || !m.First.SelectedBefore(one, a.Value)) && !m.First.Selects(one) {
 		return d, nil
 	}
-	before, after, err := m.First.DiffTexts(a, b)
-	if err != nil || bytes.Equal(before, after) {
-		return d, err
+	var before, after []byte
+	if !m.Summary || !fieldsDiffer(a, b) { // a summary needs the texts only in doubt
+		before, after, err = m.First.DiffTexts(a, b)
+		if err != nil || bytes.Equal(before, after) {
+			return d, err
+		}
 	}
 	d = Difference{Namespace: one.Namespace, Name: one.Title(), Change: logChanged, title: one.FullTitle()}
 	switch {
@@ -151,6 +155,14 @@ func (m *Diff) describe(a, b *Entry) (d Difference, _ error) {
 	}
 	_, d.Diff, _ = strings.Cut(string(diff.Diff(title(0, m.First), before, title(1, m.Second), after)), "\n") // the first line is redundant
 	return d, nil
+}
+
+// fieldsDiffer reports whether the texts of two entries are sure to differ. One may be nil.
+func fieldsDiffer(a, b *Entry) bool {
+	if a == nil || b == nil {
+		return true
+	}
+	return a.Object.Fields != nil && b.Object.Fields != nil && len(change.Compare(a.Object.Fields, b.Object.Fields)) > 0
 }
 
 // Text returns the text to compare: an object without the fields that each write changes,

@@ -10,6 +10,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/archive"
 	"github.com/keelson-io/keelson/internal/history/pack"
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
@@ -46,6 +47,20 @@ func (o *Store) Peek(v *past.Version) *Entry {
 	return e
 }
 
+// PeekWithout is Peek for a caller that does not need the fields at some paths. They are left out where that saves time.
+func (o *Store) PeekWithout(v *past.Version, paths ...string) *Entry {
+	plain, err := o.Keys.Decrypt(string(v.Key), v.Value)
+	if err != nil || v.Deleted || len(paths) == 0 {
+		return o.Peek(v)
+	}
+	e := o.ParseKey(v)
+	e.Object, e.Err = o.decodePlain(e.Key, kubemeta.Without(plain, paths...), v.Revision)
+	return e
+}
+
+// SchemaPaths are the large fields of a custom resource definition.
+var SchemaPaths = []string{"spec.versions", "spec.validation"}
+
 // DecodeEntry decodes a version for printing. It masks secrets, unless ShowSecrets is set.
 func (o *Store) DecodeEntry(v *past.Version) *Entry {
 	e := o.Peek(v)
@@ -80,6 +95,10 @@ func (o *Store) DecodeUnmasked(key string, value []byte, revision int64) (object
 	if err != nil {
 		return object.Object{}, err
 	}
+	return o.decodePlain(key, value, revision)
+}
+
+func (o *Store) decodePlain(key string, value []byte, revision int64) (object.Object, error) {
 	decode := object.Decode
 	if o.SkipManaged {
 		decode = object.DecodeShort

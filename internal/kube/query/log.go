@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/history/past"
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/writers"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
 
@@ -23,7 +24,7 @@ const (
 )
 
 // Log calls emit with a line for each selected version from s.Since to s.Until, in revision order. A short log
-// takes one call. It reports whether the keys have any versions, however old.
+// takes one call. It reports whether the keys have any versions, however old. It may omit those that s.Writers do not select.
 func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit func([]*LogLine) error) (stored bool, err error) {
 	var lines []*LogLine
 	bytes, late, scale := 0, false, 1
@@ -58,6 +59,10 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 	_, compacted := o.Revisions()
 	managers := o.NewManagerHistory()
 	err = o.Versions(ctx, s, func(v *past.Version) error {
+		if isByOthers(v, s.Writers) {
+			managers.Note(v)
+			return ctx.Err()
+		}
 		e, line := managers.Describe(v)
 		line.Ties = tiesOf(e)
 		line.subject = writers.NewSubject(e.Key, "", e.Resource, e.Object.Fields)
@@ -72,13 +77,23 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 		}
 		return ctx.Err()
 	})
-	if err == nil && !stored && (!s.Since.IsZero() || !s.Until.IsZero()) {
+	if err == nil && !stored && (!s.Since.IsZero() || !s.Until.IsZero() || len(s.Writers) > 0) {
 		stored, err = o.HasVersions(ctx, s)
 	}
 	if err != nil {
 		return stored, err
 	}
 	return stored, flush()
+}
+
+// isByOthers reports whether a version has its own time, and its metadata shows that none of the writers has made it.
+// A version without a time may be needed to date its neighbors.
+func isByOthers(v *past.Version, names writers.Names) bool {
+	if len(names) == 0 || v.Time.IsZero() {
+		return false
+	}
+	meta := kubemeta.Read(v.Value)
+	return v.Deleted || meta.Intent != 0 && !names.Match(meta.Managers()...)
 }
 
 // HasVersions reports whether a selected key exists or was deleted. It reads only keys.
@@ -228,6 +243,9 @@ func (l *LogLine) Removes() bool { return l.Change == logDeleted }
 
 // Managers returns the field managers of the object, for a line of Log.
 func (l *LogLine) Managers() []string { return l.subject.Managers }
+
+// IsTurnover reports whether a line of Log has no writer, and Kubernetes replaces its object routinely.
+func (l *LogLine) IsTurnover() bool { return l.subject.Turnover }
 
 // IsBy reports whether names select the line. No names select all.
 func (l *LogLine) IsBy(names writers.Names) bool {

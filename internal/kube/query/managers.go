@@ -3,8 +3,10 @@ package query
 import (
 	"fmt"
 	"hash/maphash"
+	"slices"
 
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/object"
 )
@@ -39,27 +41,27 @@ func (o *Store) NewManagerHistory() *ManagerHistory {
 	return &ManagerHistory{reader: o, seen: make(map[uint64]bool), last: make(map[string]uint64), seed: maphash.MakeSeed(), decoded: make(map[string]*decoding)}
 }
 
-// decode returns the object in a value, and its decoding if that may be shared.
-func (h *ManagerHistory) decode(e *Entry, value []byte) (object.Object, *decoding) {
+// decode returns the decoding of a value, if that may be shared.
+func (h *ManagerHistory) decode(e *Entry, value []byte) *decoding {
 	o, err := h.reader.DecodeUnmasked(e.Key, value, e.Revision) // changeOf reports the error
 	if err != nil || h.reader.masksChange(e.Key, o) {
-		return o, nil
+		return nil
 	}
-	return o, &decoding{o, len(value), maphash.Bytes(h.seed, value)}
+	return &decoding{o, len(value), maphash.Bytes(h.seed, value)}
 }
 
-// decodeBoth sets the decodings of an entry, and returns its object.
-func (h *ManagerHistory) decodeBoth(e *Entry) (now object.Object) {
+// decodeBoth sets the decodings of an entry.
+func (h *ManagerHistory) decodeBoth(e *Entry) {
 	if e.before = h.decoded[e.Key]; e.before == nil || e.before.sum != maphash.Bytes(h.seed, e.Before) {
-		_, e.before = h.decode(e, e.Before)
+		e.before = h.decode(e, e.Before)
 	}
 	h.forget(e.Key)
-	if now, e.now = h.decode(e, e.Value); e.now == nil {
-		return now
+	if e.now = h.decode(e, e.Value); e.now == nil {
+		return
 	}
 	if e.before == nil && e.Before != nil { // it may be a Secret, and then both are masked
 		e.now = nil
-		return now
+		return
 	}
 	for key := range h.decoded { // in random order
 		if h.decodedBytes+e.now.size <= maxDecodedBytes {
@@ -69,7 +71,6 @@ func (h *ManagerHistory) decodeBoth(e *Entry) (now object.Object) {
 	}
 	h.decoded[e.Key] = e.now
 	h.decodedBytes += e.now.size
-	return now
 }
 
 func (h *ManagerHistory) forget(key string) {
@@ -79,23 +80,26 @@ func (h *ManagerHistory) forget(key string) {
 	}
 }
 
-// hash hashes a decoded value.
-func (h *ManagerHistory) hash(value any) (sum uint64) {
-	switch value := value.(type) {
-	case map[string]any:
-		for name, field := range value {
-			sum += maphash.Comparable(h.seed, [2]uint64{maphash.String(h.seed, name), h.hash(field)})
+// hash returns a hash of a key and the managedFields in its value; 0 if there are none.
+func (h *ManagerHistory) hash(key string, value []byte) uint64 {
+	var sum maphash.Hash
+	sum.SetSeed(h.seed)
+	_, _ = sum.WriteString(key) // a hash never fails
+	plain, _ := h.reader.Keys.Decrypt(key, value)
+	entries := slices.Collect(kubemeta.ManagedFields(plain))
+	if len(entries) == 0 && len(plain) > 0 && kubemeta.Read(plain).Intent == 0 { // such as CBOR
+		decoded, _ := object.Decode(plain, 0)
+		for _, entry := range model.Entries(decoded.Fields) {
+			entries = append(entries, fmt.Append(nil, entry)) // it sorts the keys of maps
 		}
-	case []any:
-		for _, item := range value {
-			sum = maphash.Comparable(h.seed, [2]uint64{sum, h.hash(item)})
-		}
-	case string:
-		sum = maphash.String(h.seed, value)
-	default:
-		sum = maphash.String(h.seed, fmt.Sprint(value))
 	}
-	return sum
+	if len(entries) == 0 {
+		return 0
+	}
+	for _, entry := range entries {
+		_, _ = sum.Write(entry)
+	}
+	return sum.Sum64()
 }
 
 // DecodeValue is DecodeUnmasked for the value of an entry. The result may be shared.
@@ -114,20 +118,31 @@ func (o *Store) DecodeBefore(e *Entry) (object.Object, error) {
 	return o.DecodeUnmasked(e.Key, e.Before, e.Revision)
 }
 
-// Parse is ParseKey, and also notes whether a version returns to the managedFields of an earlier
-// one. They then say nothing about this write. It must see the versions of a key in order.
+// Parse is ParseKey and Note. It also decodes the version and the one before it.
 func (h *ManagerHistory) Parse(v *past.Version) *Entry {
 	e := h.reader.ParseKey(v)
-	entries := model.Entries(h.decodeBoth(e).Fields)
-	if e.Deleted || len(entries) == 0 {
-		delete(h.last, e.Key)
-		return e
+	e.writtenBack = h.Note(v)
+	h.decodeBoth(e)
+	return e
+}
+
+// Note reports whether a version returns to the managedFields of an earlier one. They then say nothing about
+// this write. It decodes nothing. Note or Parse must see the versions of a key in order.
+func (h *ManagerHistory) Note(v *past.Version) (writtenBack bool) {
+	key := string(v.Key)
+	sum := h.hash(key, v.Value)
+	if sum == 0 {
+		delete(h.last, key)
+		return false
 	}
 	if len(h.seen) >= maxSeen {
 		clear(h.seen)
 	}
-	sum := h.hash([]any{e.Key, entries})
-	e.writtenBack = h.seen[sum] && h.last[e.Key] != sum
-	h.seen[sum], h.last[e.Key] = true, sum
-	return e
+	if _, known := h.last[key]; !known && v.Before != nil {
+		h.last[key] = h.hash(key, v.Before)
+		h.seen[h.last[key]] = true
+	}
+	writtenBack = h.seen[sum] && h.last[key] != sum
+	h.seen[sum], h.last[key] = true, sum
+	return writtenBack
 }

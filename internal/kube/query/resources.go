@@ -18,18 +18,18 @@ import (
 // FindResource finds a resource by any of its names. It reads the cluster's definitions only if
 // no built-in resource has the name.
 func (o *Store) FindResource(ctx context.Context, name string) (object.Resource, error) {
-	r, ok := object.FindResource(name, o.custom...)
-	if !ok && !o.customLoaded {
-		var err error
-		o.customLoaded = true
-		if o.custom, err = o.readCustom(ctx, ""); err != nil {
+	r, ok := object.FindResource(name)
+	if !ok {
+		custom, err := o.candidates(ctx, name)
+		if err != nil {
 			return r, err
 		}
-		r, ok = object.FindResource(name, o.custom...)
+		r, ok = object.FindResource(name, custom...)
 	}
 	if !ok && o.OtherSide != nil {
 		if r, err := o.OtherSide.FindResource(ctx, name); !errors.Is(err, ErrArgument) {
-			o.OtherSide.warnAmbiguous(name, r, o.OtherSide.custom)
+			custom, _ := o.OtherSide.candidates(ctx, name) // they have just been read
+			o.OtherSide.warnAmbiguous(name, r, custom)
 			return r, err
 		}
 	}
@@ -40,21 +40,35 @@ func (o *Store) FindResource(ctx context.Context, name string) (object.Resource,
 	return r, nil
 }
 
-// readCustom reads the definitions whose names have a prefix. Those that exist come first, ordered
+// candidates returns the custom resources that a name may mean. The name of a definition means only that one.
+func (o *Store) candidates(ctx context.Context, name string) ([]object.Resource, error) {
+	if strings.Contains(name, ".") {
+		custom, err := o.readCustom(ctx, past.Key(o.definitionKey(strings.ToLower(name))))
+		if len(custom) > 0 || err != nil && !Denied(err) {
+			return custom, err
+		}
+	}
+	return o.readCustom(ctx, past.Prefix(o.definitionKey("")))
+}
+
+func (o *Store) definitionKey(name string) string {
+	return o.Prefix + "apiextensions.k8s.io/customresourcedefinitions/" + name
+}
+
+// readCustom reads the definitions in a range, once. Those that exist come first, ordered
 // by group as kubectl does, and then the deleted ones, the most recent first.
-func (o *Store) readCustom(ctx context.Context, prefix string) (custom []object.Resource, err error) {
-	definitions, ok := object.FindResource("customresourcedefinitions")
-	if !ok {
-		return nil, errors.New("custom resource definitions are unknown")
+func (o *Store) readCustom(ctx context.Context, keys past.Range) (custom []object.Resource, err error) {
+	if custom, ok := o.custom[keys]; ok {
+		return custom, nil
 	}
 	type id struct {
 		key        string
 		namespaced bool // a definition can be created again with another scope
 	}
 	newest, until := make(map[id]object.Resource), make(map[id]int64)
-	s := past.Selection{Ranges: []past.Range{past.Prefix(o.Prefix + definitions.Prefix + "/" + prefix)}, Pick: past.PickOutline}
-	err = o.Versions(ctx, s, func(v *past.Version) error {
-		r, ok := object.CustomResource(o.DecodeEntry(v).Object)
+	unneeded := append([]string{"metadata", "status"}, SchemaPaths...)
+	err = o.Versions(ctx, past.Selection{Ranges: []past.Range{keys}, Pick: past.PickOutline}, func(v *past.Version) error {
+		r, ok := object.CustomResource(o.PeekWithout(v, unneeded...).Object)
 		for _, old := range []id{{string(v.Key), false}, {string(v.Key), true}} {
 			if (ok || v.Deleted) && until[old] == math.MaxInt64 {
 				until[old] = v.Revision
@@ -65,19 +79,26 @@ func (o *Store) readCustom(ctx context.Context, prefix string) (custom []object.
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
 	for _, one := range slices.SortedFunc(maps.Keys(newest), func(a, b id) int {
 		return cmp.Or(cmp.Compare(until[b], until[a]), cmp.Compare(newest[a].Group, newest[b].Group), cmp.Compare(a.key, b.key))
 	}) {
 		custom = append(custom, newest[one])
 	}
-	return custom, err
+	if o.custom == nil {
+		o.custom = make(map[past.Range][]object.Resource)
+	}
+	o.custom[keys] = custom
+	return custom, nil
 }
 
 // rivals returns the custom resources that kubectl might select by the name that selects chosen. It
 // prefers them to a built-in short name, and to a built-in kind that the cluster does not serve.
 func (o *Store) rivals(ctx context.Context, name string, chosen object.Resource) ([]object.Resource, error) {
 	if _, builtin := object.FindResource(name); !builtin {
-		return o.custom, nil
+		return o.candidates(ctx, name)
 	}
 	name = strings.ToLower(name)
 	alwaysServed := !strings.Contains(chosen.Group, ".") // the core group, apps, batch and the like
@@ -85,7 +106,7 @@ func (o *Store) rivals(ctx context.Context, name string, chosen object.Resource)
 		return nil, nil
 	}
 	// Definitions are large, so read only those whose plural can belong to the name.
-	custom, err := o.readCustom(ctx, strings.TrimSuffix(name, "y"))
+	custom, err := o.readCustom(ctx, past.Prefix(o.definitionKey(strings.TrimSuffix(name, "y"))))
 	if Denied(err) {
 		err = nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/history/past"
+	"github.com/keelson-io/keelson/internal/kube/kubemeta"
 	"github.com/keelson-io/keelson/internal/kube/model"
 	"github.com/keelson-io/keelson/internal/kube/nested"
 )
@@ -48,15 +49,21 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 		if over == 0 && v.Unseen != 0 && !v.After.After(until) {
 			gap = v.Unseen
 		}
+		if v.Revision < compacted || v.Revision == compacted && v.Time.IsZero() { // they date no revision that can be selected
+			return nil
+		}
 		at, lease := o.writtenAt(v, managers)
 		if lease {
+			if _, seen := renewed[string(v.Key)]; !seen && v.Before != nil {
+				before, _ := o.DecodeUnmasked(string(v.Key), v.Before, v.Revision) // otherwise the time is zero
+				renewed[string(v.Key)] = renewedAt(before.Fields)
+			}
 			if !at.After(renewed[string(v.Key)]) {
 				return nil // changed, but not renewed
 			}
 			renewed[string(v.Key)] = at
 		}
 		switch {
-		case v.Revision < compacted, v.Revision == compacted && v.Time.IsZero():
 		case over != 0:
 			if !at.IsZero() && !at.After(until) && overAt.Sub(at) > clockTolerance {
 				misdated = v.Revision
@@ -100,13 +107,19 @@ func (o *Store) writtenAt(v *past.Version, managers *ManagerHistory) (at time.Ti
 	if !v.Time.IsZero() || v.Deleted {
 		return v.Time, false
 	}
-	e := managers.Parse(v)
+	e := o.ParseKey(v)
+	e.writtenBack = managers.Note(v)
 	lease = e.Resource.Name == "leases" && e.Resource.Group == "coordination.k8s.io"
 	if !lease && v.Created != v.Revision {
-		if v.Before != nil && v.Unseen == 0 { // otherwise managedFields may date an earlier write
-			at = o.changeOf(e).At
+		if v.Before == nil || v.Unseen != 0 { // managedFields may date an earlier write
+			return at, false
 		}
-		return at, lease
+		now, before := kubemeta.Read(v.Value), kubemeta.Read(v.Before)
+		ordinary := before.Intent != 0 && now.Created.Equal(before.Created) && now.Deleting == before.Deleting && !e.writtenBack
+		if ordinary && now.LastWrite() > max(before.LastWrite(), 0) { // spares decoding most
+			return time.Unix(now.LastWrite(), 0), false
+		}
+		return o.changeOf(e).At, false
 	}
 	fields := o.DecodeEntry(v).Object.Fields
 	if lease {

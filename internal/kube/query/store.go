@@ -58,8 +58,8 @@ type Store struct {
 
 	Unmatched map[string]bool // keys whose labels could not be read for the selector
 
-	custom         []object.Resource
-	customLoaded   bool
+	custom map[past.Range][]object.Resource // by the keys of their definitions
+
 	unknownCount   int    // number of objects with fields that only a newer Kubernetes knows
 	unknownExample string // one of them
 }

@@ -77,6 +77,14 @@ func (b Breakdown) name(e *Entry) string {
 	return e.Group()
 }
 
+func (o *Store) selectionOf(b Breakdown) past.Selection {
+	s := past.In(past.Prefix(""))
+	if b.Namespace != "" {
+		s.Match = func(key []byte) bool { return o.ParseKey(&past.Version{Key: key}).Namespace == b.Namespace }
+	}
+	return s
+}
+
 func sizeOf(v *past.Version) int64 {
 	if v.Brief != nil {
 		return int64(len(v.Key)) + v.Brief.Size
@@ -114,7 +122,7 @@ func (o *Store) Sizes(ctx context.Context, b Breakdown, since int64) (Usage, err
 		usage.add(name, e.Namespace, a)
 		return ctx.Err()
 	}
-	s := past.In(past.Prefix(""))
+	s := o.selectionOf(b)
 	if since != 0 {
 		s.Thinned, s.After, s.Pick = true, since, past.PickIndex
 		if err := o.Live(ctx, s, since, count); err != nil {
@@ -133,9 +141,12 @@ func (o *Store) Sizes(ctx context.Context, b Breakdown, since int64) (Usage, err
 func (o *Store) Writes(ctx context.Context, b Breakdown, since time.Time) (usage Usage, first, last time.Time, err error) {
 	_, compacted := o.Revisions()
 	usage, managers := make(Usage), o.NewManagerHistory()
-	s := past.Selection{Ranges: []past.Range{past.Prefix("")}, Before: true, Pick: past.PickWrites, Since: since}
+	s := o.selectionOf(b)
+	s.Before, s.Pick, s.Since = true, past.PickWrites, since
 	if b.Objects || !since.IsZero() { // a tally has neither single keys nor single times
 		s.Pick = past.PickIndex
+	} else {
+		s.Match = nil // the history does not list the keys of heartbeats, of which it has only tallies
 	}
 	err = o.Versions(ctx, s, func(v *past.Version) error {
 		t, e := v.Tally, o.ParseKey(v)
