@@ -17,7 +17,6 @@ import (
 	"github.com/keelson-io/keelson/internal/kube/activity/audit"
 	"github.com/keelson-io/keelson/internal/kube/activity/operations"
 	"github.com/keelson-io/keelson/internal/kube/query"
-	"github.com/keelson-io/keelson/internal/kube/undo"
 )
 
 const warningLines = 3
@@ -56,7 +55,7 @@ func (l *logger) printOperations(ctx context.Context, all *source.Reader, s past
 		l.printLine("Not shown: %s; --summary -o wide lists them.", rest)
 	}
 	if n := len(report.Operations); n > 0 {
-		op := lastUndoable(ctx, all, report.Operations...)
+		op := lastUndoable(all, report.Operations...)
 		cli.Printf(l.cmd, "A row's objects:  keelson log%s", operationArguments(all, cmp.Or(op, report.Operations[n-1])))
 		l.printUndo(all, op)
 	}
@@ -92,7 +91,7 @@ func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets
 		cli.Printf(l.cmd, "%s", fit("  "+o.Cells(0)[3], o.Details(), l.columns()))
 	}
 	cli.Printf(l.cmd, "")
-	l.printUndo(all, lastUndoable(ctx, all, op))
+	l.printUndo(all, lastUndoable(all, op))
 	return nil
 }
 
@@ -101,18 +100,11 @@ func operationArguments(all *source.Reader, op *operations.Operation) string {
 	return fmt.Sprint(all.Scope(), " --operation=", op.Writes[0].Revision, all.SourceFlags("since"))
 }
 
-// lastUndoable returns the newest of the last few operations whose undo would do something, or nil.
-// If there is no plan, undo itself says why, or finds one in the backups.
-func lastUndoable(ctx context.Context, all *source.Reader, ops ...*operations.Operation) *operations.Operation {
-	const most = 5
-	store := *all.Store
-	store.Audit, store.Warn = nil, func(string) {}
-	for _, op := range slices.Backward(ops[max(len(ops)-most, 0):]) {
-		if !all.InUse || all.Raw || !strings.HasPrefix(op.Writes[0].Key(), all.Prefix) {
-			continue
-		}
-		plan, err := undo.New(ctx, &store, undo.Request{Found: op})
-		if err != nil || len(plan.Steps)+len(plan.Advice)+len(plan.Problems) > 0 {
+// lastUndoable returns the newest operation that has changed an object of a running cluster which undo can take back, or nil.
+// It makes no plan, which would read the cluster again.
+func lastUndoable(all *source.Reader, ops ...*operations.Operation) *operations.Operation {
+	for _, op := range slices.Backward(ops) {
+		if all.InUse && !all.Raw && op.Lasts() {
 			return op
 		}
 	}

@@ -72,6 +72,12 @@ var controllers = map[string]Controller{
 // ControllerOf returns the row of a resource.
 func ControllerOf(resource string) Controller { return controllers[resource] }
 
+// Knows reports whether a resource has a row.
+func Knows(resource string) bool {
+	_, known := controllers[resource]
+	return known
+}
+
 func applicationEnforces(spec map[string]any) (heals, prunes bool) {
 	automated := nested.Map(spec, "syncPolicy", "automated")
 	heals = automated["selfHeal"] == true

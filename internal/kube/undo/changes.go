@@ -33,6 +33,7 @@ type observer struct {
 	excluded  []exclusion
 	changes   map[string]*decide.Change // by key
 	around    map[string]differences    // all differences by namespace; "" is the cluster
+	written   bool                      // compare has met a write, if only of a status
 }
 
 func observe(ctx context.Context, store *query.Store, r Request) (*observer, error) {
@@ -50,25 +51,17 @@ func observe(ctx context.Context, store *query.Store, r Request) (*observer, err
 }
 
 func (o *observer) readOperation(ctx context.Context) (err error) {
-	o.operation = o.Found
-	if o.Operation != 0 {
-		o.operation, err = operations.Find(ctx, o.Store, o.Targets, o.Operation)
+	if o.Operation == 0 {
+		return nil
 	}
-	if o.operation != nil {
-		first := o.operation.Writes[0]
-		o.Revision = cmp.Or(first.Since, first.Revision-1)
+	o.operation, err = operations.Find(ctx, o.Store, o.Targets, o.Operation)
+	if err != nil {
+		return err
 	}
-	return err
+	first := o.operation.Writes[0]
+	o.Revision = cmp.Or(first.Since, first.Revision-1)
+	return nil
 }
-
-// difference is a key that was written since the requested revision.
-type difference struct {
-	*query.Entry                  // only the key
-	earlier, latest *past.Version // nil if there is no object
-}
-
-// differences are indexed by key.
-type differences map[string]*difference
 
 var errNewer = errors.New("it has fields that this release of keelson does not know")
 
@@ -97,7 +90,7 @@ func (o *observer) objectOf(key []byte, fields map[string]any) decide.Object {
 }
 
 func (o *observer) decode(d *difference) *decide.Change {
-	c := &decide.Change{Then: o.stateOf(d.earlier), Now: o.stateOf(d.latest)}
+	c := &decide.Change{Then: o.thenOf(d), Now: o.stateOf(d.latest)}
 	c.Object = o.objectOf([]byte(d.Key), c.Newest())
 	c.Routine = c.IsRoutine()
 	return c
@@ -147,35 +140,6 @@ func (o *observer) changesIn(ctx context.Context, namespace string) (_ differenc
 	return o.around[namespace], err
 }
 
-// compare returns the selected keys that were written since the revision.
-func (o *observer) compare(ctx context.Context, s past.Selection) (differences, error) {
-	all, unchanged := make(differences), make(map[string]bool)
-	of := func(v *past.Version) *difference {
-		if all[string(v.Key)] == nil {
-			all[string(v.Key)] = &difference{Entry: o.ParseKey(&past.Version{Key: v.Key})}
-		}
-		return all[string(v.Key)]
-	}
-	err := o.Live(ctx, s, 0, func(v *past.Version) error {
-		if v.Revision <= o.Revision {
-			unchanged[string(v.Key)] = true
-		} else {
-			of(v).latest = retain(v)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	s.Thinned, s.IgnoreStatus = true, true
-	return all, o.Live(ctx, s, o.Revision, func(v *past.Version) error {
-		if !unchanged[string(v.Key)] {
-			of(v).earlier = retain(v)
-		}
-		return nil
-	})
-}
-
 // readSelected reads the changes that the request names.
 func (o *observer) readSelected(ctx context.Context) (err error) {
 	var all differences
@@ -204,7 +168,7 @@ func (o *observer) readSelected(ctx context.Context) (err error) {
 // checkNames tells a mistyped name from an object that has not changed.
 func (o *observer) checkNames(ctx context.Context, changed differences) error {
 	named := o.Targets
-	if len(named) == 0 && len(changed) == 0 && !o.AllNamespaces {
+	if len(named) == 0 && !o.written && !o.AllNamespaces {
 		named = query.Targets{{Range: past.Key(o.Prefix + "namespaces/" + o.Namespace), Label: fmt.Sprintf("namespace %q", o.Namespace)}}
 	}
 	for _, t := range named {
@@ -292,7 +256,7 @@ func (o *observer) inputsOfSyncs(ctx context.Context) (map[gitops.Link]bool, err
 	}
 	syncs, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return gitops.IsSync(e.Group()) }))
 	for _, d := range syncs {
-		for _, link := range gitops.InputsOf(o.stateOf(d.earlier).Fields) {
+		for _, link := range gitops.InputsOf(o.thenOf(d).Fields) {
 			inputs[link] = true
 		}
 	}

@@ -23,11 +23,25 @@ func (o *observer) each(ctx context.Context, s past.Selection, revision int64, f
 		// Managers show who is in charge of a claim or Secret, and whether a common label is a link of Argo CD.
 		vital := bytes.Contains(v.Key, []byte("/persistentvolumeclaims/")) || bytes.Contains(v.Key, []byte("/secrets/"))
 		short.SkipManaged = !vital && !bytes.Contains(v.Value, []byte("argocd-controller"))
-		fields := short.Peek(v).Object.Fields
+		fields := short.PeekWithout(v, unneeded(o.ParseKey(v), short.SkipManaged)...).Object.Fields
 		state := decide.State{Version: &past.Version{Revision: v.Revision, Created: v.Created}, Fields: fields}
 		fn(&decide.Live{Object: o.objectOf(v.Key, fields), State: state})
 		return nil
 	})
+}
+
+// unneeded returns the large fields of an unchanged object that no decision looks at.
+func unneeded(e *query.Entry, skipManaged bool) (paths []string) {
+	switch {
+	case e.Resource.Kind == "CustomResourceDefinition":
+		paths = slices.Clone(query.SchemaPaths)
+	case writers.IsCustom(e.Resource) && !gitops.Knows(e.Group()):
+		paths = []string{"status"}
+	}
+	if skipManaged {
+		paths = append(paths, "metadata."+model.ManagersField)
+	}
+	return paths
 }
 
 func (o *observer) addLive(live *decide.Live) { o.cluster.Live = append(o.cluster.Live, live) }

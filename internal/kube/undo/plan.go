@@ -58,7 +58,6 @@ type Request struct {
 
 	// Operation, unless it is 0, is the revision of a write whose operation alone goes back. It replaces Revision and By.
 	Operation int64
-	Found     *operations.Operation // replaces Operation, if the caller has already read it
 
 	Unretainable map[string]string // from an earlier plan
 }

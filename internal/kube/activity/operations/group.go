@@ -47,6 +47,13 @@ func (op *Operation) Has(revision int64) bool {
 // Wrote reports whether the operation has written a key.
 func (op *Operation) Wrote(key string) bool { return op.edited[key] }
 
+// Lasts reports whether the operation has changed an object that Kubernetes does not replace routinely.
+func (op *Operation) Lasts() bool {
+	return slices.ContainsFunc(op.Writes, func(w *Write) bool {
+		return w.resource.Name != "" && !writers.IsTurnover(w.resource, nil) && !w.IsTurnover()
+	})
+}
+
 // Namespace returns the one namespace that has the operation's release or all its objects, or "".
 func (op *Operation) Namespace() string {
 	var names []string
