@@ -72,8 +72,8 @@ func (c keyCache) runs(ctx context.Context, id listing, match func([]byte) bool,
 	return all, err
 }
 
-// join returns the ranges of runs for one request. If there are too many, it joins those with the fewest keys between them.
-func join(runs []run) (ranges []Range) {
+// rangesOf returns the ranges of runs for one request. If there are too many, it joins those with the fewest keys between them.
+func rangesOf(runs []run) (ranges []Range) {
 	var gaps []int // the indexes of the runs that can be joined to the previous one
 	for i := 1; i < len(runs); i++ {
 		if runs[i].skipped > 0 {

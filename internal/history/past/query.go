@@ -42,7 +42,7 @@ func (r *queryReader) Live(ctx context.Context, sel Selection, revision int64, f
 			return err
 		}
 		for part := range slices.Chunk(runs, maxRuns) {
-			if err := r.ask(ctx, sel, join(part), q, func(v *Version) error {
+			if err := r.ask(ctx, sel, rangesOf(part), q, func(v *Version) error {
 				if first, _ := sel.find(v.Key); first != i {
 					return nil
 				}
@@ -87,7 +87,7 @@ func (r *queryReader) Versions(ctx context.Context, sel Selection, fn func(*Vers
 	if err != nil {
 		return err
 	}
-	return r.ask(ctx, sel, join(runs), q, fn)
+	return r.ask(ctx, sel, rangesOf(runs), q, fn)
 }
 
 // around returns the last selected revision up to a Unix time and the first one after it; 0 if there is none.

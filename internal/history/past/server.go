@@ -39,7 +39,7 @@ type server struct {
 // is there now, not what is written later. Closing it closes the client. A serializable Reader lacks
 // the times of versions and the retained history, which a server shows only while it has a leader.
 func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOptions) (Reader, error) {
-	s := &server{client: client, local: opt.Serializable, listed: make(keyCache)}
+	s := &server{client: client}
 	if err := s.open(ctx, opt); err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
@@ -54,6 +54,7 @@ func OpenServer(ctx context.Context, client *clientv3.Client, opt remote.ReadOpt
 }
 
 func (s *server) open(ctx context.Context, opt remote.ReadOptions) (err error) {
+	s.local, s.listed = opt.Serializable, make(keyCache)
 	if s.keys, err = remote.OpenReader(ctx, s.client, opt); err != nil {
 		return err
 	}
@@ -140,6 +141,7 @@ func (s *server) Live(ctx context.Context, sel Selection, revision int64, fn fun
 // each is keys.Each. The revision is fixed, so keelson need not ask its
 // database for the newest one each time, unless the request reaches a server that lags behind.
 func (s *server) each(ctx context.Context, keys *remote.Reader, from, end string, fn func(*mvccpb.KeyValue) error, opts ...clientv3.OpOption) error {
+	keys = keys.At(keys.Revision()) // a page size that has grown with small keys must not apply to large values
 	if s.keelson {
 		err := keys.Each(ctx, from, end, func(kv *mvccpb.KeyValue) error {
 			from = Key(string(kv.Key)).End

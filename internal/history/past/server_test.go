@@ -98,6 +98,9 @@ func TestRunsFromLaggingServer(t *testing.T) {
 				return rpctypes.ErrGRPCFutureRev
 			}
 		}
+		if r, ok := req.(*pb.TxnRequest); ok && r.Success[0].GetRequestRange().Serializable {
+			return rpctypes.ErrGRPCFutureRev
+		}
 		return invoke(ctx, method, req, reply, cc, opts...)
 	}
 	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(lag)}})
@@ -109,7 +112,7 @@ func TestRunsFromLaggingServer(t *testing.T) {
 		got += string(v.Value)
 		return nil
 	}))
-	if got != "/a/c" || unfenced != 3 { // the listing and two runs
+	if got != "/a/c" || unfenced != 3 { // the listing, and two runs after their batch has failed
 		t.Errorf("read %q, with %d requests without a fence", got, unfenced)
 	}
 	testaid.Must(t, r.Close())
