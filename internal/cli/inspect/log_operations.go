@@ -100,11 +100,11 @@ func operationArguments(all *source.Reader, op *operations.Operation) string {
 	return fmt.Sprint(all.Scope(), " --operation=", op.Writes[0].Revision, all.SourceFlags("since"))
 }
 
-// lastUndoable returns the newest operation that has changed an object of a running cluster which undo can take back, or nil.
+// lastUndoable returns the newest operation in a running cluster that undo is likely to take back, or nil.
 // It makes no plan, which would read the cluster again.
 func lastUndoable(all *source.Reader, ops ...*operations.Operation) *operations.Operation {
 	for _, op := range slices.Backward(ops) {
-		if all.InUse && !all.Raw && op.Lasts() {
+		if all.InUse && !all.Raw && op.Undoable() {
 			return op
 		}
 	}

@@ -87,9 +87,7 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	} else {
 		m.cleanBuiltin(o, kind, fields)
 	}
-	if paths := invalidText("", fields); len(paths) > 0 {
-		m.warn("has bytes that are not UTF-8, and is restored with U+FFFD in their place: %s", strings.Join(paths, ", "))
-	}
+	m.warnInvalidText(fields)
 	for _, name := range []string{"annotations", "labels"} {
 		if len(nested.Map(metadata, name)) == 0 {
 			delete(metadata, name)
@@ -97,6 +95,9 @@ func (m *Maker) Make(o object.Object) (made object.Object, left string) {
 	}
 	return object.Object{Fields: fields}, ""
 }
+
+// SkipReason returns why a Maker without settings leaves an object out, or "".
+func SkipReason(o object.Object) string { return new(Maker).skipReason(o) }
 
 // liveSources lists the kinds of CSI snapshots, and the source that makes the driver take a new one.
 var liveSources = map[string]string{

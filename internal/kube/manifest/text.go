@@ -29,6 +29,15 @@ func (m *Maker) keepBytes(configMap map[string]any) {
 	}
 }
 
+func (m *Maker) warnInvalidText(fields map[string]any) {
+	if m.Warn == nil { // the search visits every field
+		return
+	}
+	if paths := invalidText("", fields); len(paths) > 0 {
+		m.warn("has bytes that are not UTF-8, and is restored with U+FFFD in their place: %s", strings.Join(paths, ", "))
+	}
+}
+
 // invalidText returns the sorted paths of the strings that are not UTF-8.
 func invalidText(path string, value any) (paths []string) {
 	if !utf8.ValidString(nested.String(value)) {

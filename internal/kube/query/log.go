@@ -63,6 +63,11 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 			managers.Note(v)
 			return ctx.Err()
 		}
+		if at := oldestTime(v, compacted); !at.IsZero() && at.Unix() < s.Since.Unix() && len(o.Labels) == 0 {
+			managers.Note(v)
+			lines, stored = append(lines, &LogLine{Revision: v.Revision, Time: FormatTime(at)}), true // it only dates earlier lines
+			return ctx.Err()
+		}
 		e, line := managers.Describe(v)
 		line.Ties = tiesOf(e)
 		line.subject = writers.NewSubject(e.Key, "", e.Resource, e.Object.Fields)
@@ -84,6 +89,20 @@ func (o *Store) Log(ctx context.Context, s past.Selection, withStatus bool, emit
 		return stored, err
 	}
 	return stored, flush()
+}
+
+// oldestTime dates a version from before the compaction as LineOf does, without decoding it. It returns zero if it cannot.
+func oldestTime(v *past.Version, compacted int64) time.Time {
+	if v.Revision > compacted || v.Before != nil || !v.Time.IsZero() {
+		return time.Time{}
+	}
+	switch meta := kubemeta.Read(v.Value); {
+	case v.Created == v.Revision:
+		return meta.Created
+	case meta.LastWrite() > 0 && !meta.Deleting:
+		return time.Unix(meta.LastWrite(), 0)
+	}
+	return time.Time{}
 }
 
 // isByOthers reports whether a version has its own time, and its metadata shows that none of the writers has made it.

@@ -256,7 +256,10 @@ func (o *observer) inputsOfSyncs(ctx context.Context) (map[gitops.Link]bool, err
 	}
 	syncs, err := o.compare(ctx, o.where(func(e *query.Entry) bool { return gitops.IsSync(e.Group()) }))
 	for _, d := range syncs {
-		for _, link := range gitops.InputsOf(o.thenOf(d).Fields) {
+		if d.earlier == nil {
+			continue
+		}
+		for _, link := range gitops.InputsOf(o.PeekWithout(d.earlier, "status").Object.Fields) {
 			inputs[link] = true
 		}
 	}

@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"bytes"
 	"context"
 	"maps"
 
@@ -53,15 +54,25 @@ func (o *observer) compare(ctx context.Context, s past.Selection) (differences, 
 // findWritten returns the keys that were written since the revision. The idle ones have changed only their status.
 func (o *observer) findWritten(ctx context.Context, s past.Selection) (wanted, idle map[string]bool, err error) {
 	wanted, idle = make(map[string]bool), make(map[string]bool)
+	newPods := make(map[string]bool) // a controller has created them, so they have no earlier state, and no step deletes them
+	pods := []byte(o.Prefix + "pods/")
 	s.After, s.Pick, s.Before, s.IgnoreStatus = o.Revision, past.PickIndex, true, true
 	err = o.Versions(ctx, s, func(v *past.Version) error {
+		if max(v.Revision, v.ThinnedUntil) <= o.Revision {
+			return nil
+		}
+		o.written = true
+		key := string(v.Key)
+		routine := v.Brief != nil && v.Brief.Turnover && !v.Brief.Deleting && v.Unseen == 0 && bytes.HasPrefix(v.Key, pods)
 		switch {
-		case max(v.Revision, v.ThinnedUntil) <= o.Revision, wanted[string(v.Key)]:
-		case !onlyStatus(v):
-			wanted[string(v.Key)] = true
-			delete(idle, string(v.Key))
-		case !idle[string(v.Key)]:
-			idle[string(v.Key)] = true
+		case wanted[key]:
+		case routine && (newPods[key] || v.Created == v.Revision):
+			newPods[key] = true
+		case onlyStatus(v):
+			idle[key] = true
+		default:
+			wanted[key] = true
+			delete(idle, key)
 		}
 		return nil
 	})
@@ -71,7 +82,6 @@ func (o *observer) findWritten(ctx context.Context, s past.Selection) (wanted, i
 			delete(idle, key)
 		}
 	}
-	o.written = o.written || len(wanted)+len(idle) > 0
 	return wanted, idle, err
 }
 

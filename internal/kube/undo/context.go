@@ -31,17 +31,16 @@ func (o *observer) each(ctx context.Context, s past.Selection, revision int64, f
 }
 
 // unneeded returns the large fields of an unchanged object that no decision looks at.
-func unneeded(e *query.Entry, skipManaged bool) (paths []string) {
+func unneeded(e *query.Entry, skipManaged bool) []string {
 	switch {
 	case e.Resource.Kind == "CustomResourceDefinition":
-		paths = slices.Clone(query.SchemaPaths)
-	case writers.IsCustom(e.Resource) && !gitops.Knows(e.Group()):
-		paths = []string{"status"}
+		return query.SchemaPaths
+	case !writers.IsCustom(e.Resource):
+		return nil
+	case skipManaged && !gitops.Knows(e.Group()): // those of a sync show who has suspended it
+		return []string{"status", "metadata." + model.ManagersField}
 	}
-	if skipManaged {
-		paths = append(paths, "metadata."+model.ManagersField)
-	}
-	return paths
+	return []string{"status"}
 }
 
 func (o *observer) addLive(live *decide.Live) { o.cluster.Live = append(o.cluster.Live, live) }

@@ -47,10 +47,14 @@ func (op *Operation) Has(revision int64) bool {
 // Wrote reports whether the operation has written a key.
 func (op *Operation) Wrote(key string) bool { return op.edited[key] }
 
-// Lasts reports whether the operation has changed an object that Kubernetes does not replace routinely.
-func (op *Operation) Lasts() bool {
+// Undoable reports whether undo is likely to take back a write of the operation. It leaves the objects that Kubernetes
+// replaces routinely, and new ones that hold data.
+func (op *Operation) Undoable() bool {
 	return slices.ContainsFunc(op.Writes, func(w *Write) bool {
-		return w.resource.Name != "" && !writers.IsTurnover(w.resource, nil) && !w.IsTurnover()
+		kind := model.KindOf(w.resource.Group, w.resource.Name, w.resource.Kind)
+		routine := w.IsTurnover() || writers.IsTurnover(w.resource, nil)
+		newData := w.Event() == writers.Created && (kind.HoldsData || kind.Runtime)
+		return w.resource.Name != "" && !routine && !newData
 	})
 }
 

@@ -103,6 +103,6 @@ func IsTurnover(r object.Resource, fields map[string]any) bool {
 	if r.Kind == "Endpoints" && slices.Contains(controlPlanes, strings.Join(Managers(fields), ",")) {
 		return true // before Kubernetes 1.33, no label marks those of a Service
 	}
-	_, left := new(manifest.Maker).Make(object.Object{Fields: fields})
+	left := manifest.SkipReason(object.Object{Fields: fields})
 	return left != "" && (left != manifest.Ended || model.IsOwned(fields)) // any pod looks finished when it is deleted
 }

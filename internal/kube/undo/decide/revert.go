@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -118,6 +119,10 @@ func Manifest(fields map[string]any) map[string]any {
 
 // view returns the part of a version that undo restores.
 func (c *Change) view(fields map[string]any) map[string]any {
+	if c.custom() { // its status can be large, and has no effect on its manifest
+		fields = maps.Clone(fields)
+		delete(fields, "status")
+	}
 	made := Manifest(fields)
 	delete(made, "status")
 	delete(made, "apiVersion")
