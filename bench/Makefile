@@ -77,10 +77,10 @@ reads tasks:
 	$(BENCH_RUN) ./kube $(BENCH_FLAGS) -readme README.md -versions $(BENCH_KUBERNETES) $@
 
 .PHONY: aged
-aged: ## measure questions about a day of 200,000 and of 2,000,000 versions (20 minutes)
+aged: ## measure questions about a day of 5,000 and of 50,000 objects (20 minutes)
 	$(MAKE) -C .. build
-	cd .. && for versions in 200000 2000000; do for rounds in 0 3; do \
-		$(BENCH_RUN) ./internal/testaid/aged/measure -dir $(BENCH_DIR) -versions $$versions -rounds $$rounds || exit; \
+	cd .. && for scale in 1 10; do for rounds in 0 3; do \
+		$(BENCH_RUN) ./internal/testaid/aged/measure -dir $(BENCH_DIR) -scale $$scale -rounds $$rounds || exit; \
 	done; done
 
 .PHONY: aged-distant
