@@ -77,8 +77,8 @@ func (c *busyCluster) deploy(namespace string, n, replicas int, writer string, a
 		managers += "," + entry(writer, at, `"fieldsV1":{"f:spec":{"f:replicas":{}}}`)
 	}
 	return c.write("deployments/"+namespace+"/app-%d", n, func(i int) string {
-		const text = `{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"creationTimestamp":%q,"managedFields":[%s],"name":"app-%d"},` +
-			`"spec":{"env":[%s{}],"replicas":%d},"status":{"observedGeneration":%d}}`
+		const text = `{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"creationTimestamp":%q,"managedFields":[%s],` +
+			`"name":"app-%d"},"spec":{"env":[%s{}],"replicas":%d},"status":{"observedGeneration":%d}}`
 		env := strings.Repeat(`{"name":"SETTING","value":"some-value"},`, decodeAllocs/4)
 		return fmt.Sprintf(text, query.FormatTime(c.born), managers, i, env, replicas, status)
 	})

@@ -158,7 +158,9 @@ func (s *server) each(ctx context.Context, keys *remote.Reader, from, end string
 const batchKeys = 64
 
 // eachMatching lists the keys of r without values, and calls fn with those that match. Values of other keys are not transferred.
-func (s *server) eachMatching(ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, fn func(*mvccpb.KeyValue) error) error {
+func (s *server) eachMatching(
+	ctx context.Context, keys *remote.Reader, r Range, match func([]byte) bool, fn func(*mvccpb.KeyValue) error,
+) error {
 	runs, err := s.listed.runs(ctx, listing{Range: r, revision: keys.Revision(), state: true}, match, func(add func([]byte) error) error {
 		return s.each(ctx, keys, r.From, r.End, func(kv *mvccpb.KeyValue) error { return add(kv.Key) }, clientv3.WithKeysOnly())
 	})
@@ -179,7 +181,8 @@ func (s *server) readBatch(ctx context.Context, keys *remote.Reader, runs []run,
 	if len(runs) > 1 {
 		request := new(pb.TxnRequest)
 		for _, r := range runs {
-			get := &pb.RangeRequest{Key: []byte(r.From), RangeEnd: []byte(r.End), Revision: keys.Revision(), Serializable: s.local || s.keelson}
+			get := &pb.RangeRequest{Key: []byte(r.From), RangeEnd: []byte(r.End), Revision: keys.Revision()}
+			get.Serializable = s.local || s.keelson
 			request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
 		}
 		wait := waiting.For(ctx, remote.Awaited(strings.Join(s.client.Endpoints(), ",")))
