@@ -177,18 +177,21 @@ func (a *answer) byKey(ctx context.Context, packs []*pack.Pack) error {
 // byRevision sends the first window of the chosen versions. It finds the end of that window first, so that it
 // reads only the facts that the window needs.
 func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose chooser, needsFacts func([]pack.Version) bool) error {
-	if err := a.findNext(ctx, packs, choose); err != nil {
+	window, err := a.findWindow(ctx, packs, choose)
+	if err != nil {
 		return err
 	}
 	if err := a.describeLog(needsFacts); err != nil {
 		return err
 	}
-	var window []*item
-	err := a.scanChosen(ctx, packs, choose, func(key string, versions []pack.Version, i int, d detail) {
-		window = append(window, newItem(key, versions, i, d, a.Before))
-	})
-	if err != nil {
-		return err
+	if a.next != 0 || len(a.facts) > 0 {
+		window = window[:0]
+		err := a.scanChosen(ctx, packs, choose, func(key string, versions []pack.Version, i int, d detail) {
+			window = append(window, newItem(key, versions, i, d, a.Before))
+		})
+		if err != nil {
+			return err
+		}
 	}
 	slices.SortFunc(window, func(x, y *item) int {
 		if by := cmp.Compare(x.version.Revision, y.version.Revision); by != 0 {
@@ -208,20 +211,24 @@ func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose choo
 	return a.page.send(&historypb.VersionsResponse{Next: a.next})
 }
 
-// findNext sets a.next if the chosen versions overflow a window.
-func (a *answer) findNext(ctx context.Context, packs []*pack.Pack, choose chooser) error {
+// findWindow returns the chosen versions, without facts. If they overflow a window, it sets a.next instead.
+func (a *answer) findWindow(ctx context.Context, packs []*pack.Pack, choose chooser) (window []*item, err error) {
 	var revisions []int64
 	limit := 2 * windowSize
-	return a.scanChosen(ctx, packs, choose, func(_ string, versions []pack.Version, i int, _ detail) {
+	err = a.scanChosen(ctx, packs, choose, func(key string, versions []pack.Version, i int, d detail) {
+		if a.next == 0 {
+			window = append(window, newItem(key, versions, i, d, a.Before))
+		}
 		revisions = append(revisions, versions[i].Revision)
 		if len(revisions) < limit {
 			return
 		}
 		slices.Sort(revisions)
-		a.next = max(revisions[windowSize], a.From) + 1
+		a.next, window = max(revisions[windowSize], a.From)+1, nil
 		end, _ := slices.BinarySearch(revisions, a.next)
 		revisions, limit = revisions[:end], 2*end // a revision is never split
 	})
+	return window, err
 }
 
 // scanChosen calls fn with the chosen versions that the query selects, key by key.
