@@ -115,12 +115,16 @@ func (a *answer) byPick(ctx context.Context, packs []*pack.Pack) error {
 		}
 	}
 	choose, needsFacts := a.rule(pick)
-	if choose == nil {
+	if choose == nil || slices.Contains(fewFacts, pick) {
 		if err := a.describeLog(needsFacts); err != nil {
 			return err
 		}
-	} else if err := a.byRevision(ctx, packs, choose, needsFacts); err != nil {
-		return err
+		needsFacts = nil
+	}
+	if choose != nil {
+		if err := a.byRevision(ctx, packs, choose, needsFacts); err != nil {
+			return err
+		}
 	}
 	if a.Pick == historypb.Query_WRITES {
 		return a.tally(ctx, packs, choose == nil)
@@ -184,7 +188,8 @@ func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose choo
 	if err := a.describeLog(needsFacts); err != nil {
 		return err
 	}
-	if a.next != 0 || len(a.facts) > 0 {
+	learned := needsFacts != nil && len(a.facts) > 0
+	if a.next != 0 || learned {
 		window = window[:0]
 		err := a.scanChosen(ctx, packs, choose, func(key string, versions []pack.Version, i int, d detail) {
 			window = append(window, newItem(key, versions, i, d, a.Before))
@@ -211,7 +216,7 @@ func (a *answer) byRevision(ctx context.Context, packs []*pack.Pack, choose choo
 	return a.page.send(&historypb.VersionsResponse{Next: a.next})
 }
 
-// findWindow returns the chosen versions, without facts. If they overflow a window, it sets a.next instead.
+// findWindow returns the versions that are chosen with the facts so far. If they overflow a window, it sets a.next instead.
 func (a *answer) findWindow(ctx context.Context, packs []*pack.Pack, choose chooser) (window []*item, err error) {
 	var revisions []int64
 	limit := 2 * windowSize

@@ -25,6 +25,11 @@ var onlyIfLong = []historypb.Query_Pick{
 	historypb.Query_OVERVIEW, historypb.Query_WRITES, historypb.Query_LATEST, historypb.Query_EDITS, historypb.Query_ACTIVITY, historypb.Query_INDEX,
 }
 
+// fewFacts are the picks whose facts do not depend on the window. They need only those of the keys that have changed in the log.
+var fewFacts = []historypb.Query_Pick{
+	historypb.Query_OUTLINE, historypb.Query_DELETIONS, historypb.Query_OVERVIEW, historypb.Query_LATEST,
+}
+
 // rule returns how to answer a pick that history.proto describes, and for which keys it needs facts.
 func (a *answer) rule(pick historypb.Query_Pick) (choose chooser, needsFacts func(inLog []pack.Version) bool) {
 	changed := func(inLog []pack.Version) bool { return len(inLog) > 1 }
