@@ -36,8 +36,7 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		s.queue.close()
 		_ = s.drain(g) // each flight has told its own requests
 		refuse(g.requests, stoppedBy(err))
-		requests, _ := s.queue.take()
-		completeRequests(requests, stoppedBy(err))
+		completeRequests(s.queue.take(), stoppedBy(err))
 		close(s.queue.stopped)
 	}()
 	s.noteTrimmed(s.current())
@@ -49,8 +48,10 @@ func (s *Store) commitLoop(ctx context.Context) (err error) {
 		if s.forgetShown() {
 			_ = s.drain(g) // each flight has told its own requests
 		}
-		requests, err := s.queue.takeAtLeast(s.nextBatchSize())
-		if g.requests = append(g.requests, requests...); err != nil {
+		if !s.pipelineFull() {
+			g.requests = append(g.requests, s.queue.take()...)
+		}
+		if err := s.queue.failure(); err != nil {
 			return err
 		}
 		switch {

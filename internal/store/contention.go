@@ -12,7 +12,7 @@ type contention struct {
 	commit    time.Duration // how long the last batch took once it was evaluated
 	roundTrip time.Duration // the quickest read of the log; 0 before the first
 
-	rebasing, lingering backoff
+	lingering backoff
 }
 
 // shared reports whether other instances write at all. Each kube-apiserver does every 10 s.

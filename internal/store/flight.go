@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -222,39 +221,13 @@ func (s *Store) drain(g *group) (err error) {
 	return err
 }
 
-// crowd is the number of requests in flight at which the next batch waits for as many. So many clients keep the processors busy, and
-// each further batch costs more than it saves.
-const crowd = 200
-
-// nextBatchSize returns how many requests must be queued before the committer starts another batch. If that falls before the next
-// flight lands, it arranges to wake the committer then.
-//
-// The requests in flight are spread over the depth of the pipeline. Otherwise the first requests of a burst would fill it with
-// tiny batches, and the rest would wait. The last requests of a burst leave when their share of a flight's time has passed.
-func (s *Store) nextBatchSize() int {
-	var newest time.Time
-	batches, requests := 0, 0
+// pipelineFull reports whether the log takes no further batch until a flight has landed.
+func (s *Store) pipelineFull() bool {
+	batches := 0
 	for _, f := range s.flights.list {
-		requests += len(f.requests())
 		if !f.sent.IsZero() {
-			batches, newest = batches+1, f.sent
+			batches++
 		}
 	}
-	if batches == 0 {
-		return 1
-	}
-	depth := s.opt.Pipeline.Depth()
-	if batches >= depth {
-		return math.MaxInt
-	}
-	size, now := 1+requests/depth+requests*requests/crowd, time.Now()
-	share := min(1, float64(size)/float64(requests))
-	left := time.Duration(share*float64(s.flights.waiting.Read(now).Typical)) - now.Sub(newest)
-	if left <= 0 {
-		return 1
-	}
-	if queued := s.queue.len(); queued > 0 && queued < size {
-		time.AfterFunc(left, s.queue.wakeUp)
-	}
-	return size
+	return batches > 0 && batches >= s.opt.Pipeline.Depth()
 }

@@ -26,7 +26,7 @@ const (
 // firstMode guesses the fastest mode for g.
 func (s *Store) firstMode(g *group) mode {
 	switch {
-	case s.rebases() && len(g.requests) <= rebase.MaxRecords && s.contention.rebasing.try():
+	case s.rebases() && len(g.requests) <= rebase.MaxRecords:
 		return rebased
 	case s.opt.AppendInTurn != nil && s.contention.queues():
 		return inTurn

@@ -117,22 +117,15 @@ func (q *queue) await(n int, limit time.Duration) bool {
 }
 
 // take removes all requests from the queue and returns them.
-func (q *queue) take() ([]*request, error) { return q.takeAtLeast(0) }
-
-// takeAtLeast is take if n requests are queued. Otherwise it takes none, and the committer is woken when they are.
-func (q *queue) takeAtLeast(n int) ([]*request, error) {
+func (q *queue) take() []*request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.requests) < n {
-		q.awaited = n
-		return nil, q.err
-	}
 	requests := q.requests
 	q.requests = nil
 	if len(requests) > 0 && q.rider != nil {
 		requests, q.rider = append(requests, q.rider), nil
 	}
-	return requests, q.err
+	return requests
 }
 
 // setRider lets r, which may be nil, join the next batch. It reports whether r has replaced another request.
@@ -158,11 +151,15 @@ func (q *queue) fail(err error) {
 	q.wakeUp()
 }
 
-// RejectQueued fails the writes that wait for their batch with ErrUnavailable. None of them takes effect.
-func (s *Store) RejectQueued() {
-	requests, _ := s.queue.take() // commitLoop gets the error again
-	completeRequests(requests, ErrUnavailable)
+// failure returns the error of fail, or nil.
+func (q *queue) failure() error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.err
 }
+
+// RejectQueued fails the writes that wait for their batch with ErrUnavailable. None of them takes effect.
+func (s *Store) RejectQueued() { completeRequests(s.queue.take(), ErrUnavailable) }
 
 // maxAttempts limits how often a request leaves the committer to read more values. On the
 // last attempt the committer reads them itself.

@@ -39,7 +39,6 @@ func (s *Store) attemptRebased(ctx context.Context, g *group) error {
 	if isUnknown(err) {
 		stored, err = s.resolve(ctx, g, batch.ID, batch.Base+rebase.MaxPositions, err)
 	}
-	s.contention.rebasing.note(err == nil)
 	s.contention.wrote(len(stored) > 1, start)
 	if err != nil {
 		s.opt.OnCommit(len(g.requests), len(batch.Records), time.Since(start))

@@ -196,17 +196,16 @@ func TestRebaseSkipsWiderRequests(t *testing.T) {
 	})
 }
 
-// TestRebaseOnlyWhereItHelps: neither constant conflicts nor a lone writer pay for it.
-func TestRebaseOnlyWhereItHelps(t *testing.T) {
+// TestLoneWriterDoesNotRebase: a plain append is cheaper for it.
+func TestLoneWriterDoesNotRebase(t *testing.T) {
 	sharing(t, Options{}, func(t *testing.T, f, other *fixture, l *rebasingLog) {
-		for range 31 {
-			other.put("a", "1")
-			f.put("a", "2")
-		}
-		time.Sleep(time.Minute)
+		other.put("a", "1")
 		f.put("b", "1")
-		if tried := l.tried.Load(); tried != 5 {
-			t.Errorf("%d attempts, want 5", tried)
+		beside := l.tried.Load()
+		time.Sleep(time.Minute)
+		f.put("b", "2")
+		if alone := l.tried.Load() - beside; beside == 0 || alone != 0 {
+			t.Errorf("%d attempts beside another writer, and %d alone", beside, alone)
 		}
 	})
 }

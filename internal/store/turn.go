@@ -108,7 +108,7 @@ func (s *Store) launchAfter(ctx context.Context, others *missed, own *flight, ba
 
 // extend adds the requests that have arrived while g waited, and spares them a whole round.
 func (s *Store) extend(g *group) {
-	if more, _ := s.queue.take(); len(more) > 0 { // commitLoop gets the error again
+	if more := s.queue.take(); len(more) > 0 {
 		g.requests = append(g.requests, more...)
 		g.fence, g.trace = -1, newBatchTrace(g.requests)
 	}

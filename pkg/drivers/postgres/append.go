@@ -94,7 +94,7 @@ func (c conn) Append(ctx context.Context, a *sqllog.Append) (int64, error) {
 	if a.Rebase != nil {
 		send = c.appendRebased
 	}
-	a.Early = a.Pipelined && c.l.sharesFsyncs() && c.l.commitTimes.wantsFlush()
+	a.Early = a.Pipelined && c.l.sharesFsyncs()
 	var total *int64
 	err := commitAppend(c.pg, func() (err error) {
 		total, err = send(ctx, a)

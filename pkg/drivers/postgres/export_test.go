@@ -73,13 +73,6 @@ func (l *Log) Disconnect() { l.pool.Reset() }
 // Pipeline returns the way in which a server appends.
 func (l *Log) Pipeline() sqllog.Pipeline { return l.pipeline() }
 
-// ExpectSlowCommits gives the next appends a flush, as after slow ones.
-func (l *Log) ExpectSlowCommits() {
-	l.commitTimes.mu.Lock()
-	defer l.commitTimes.mu.Unlock()
-	l.commitTimes.slow = slowFlushes
-}
-
 // PendingLock returns the advisory lock that the flush of a position holds.
 func PendingLock(schema string, position int64) int64 { return pendingLock(schema) ^ position }
 

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog/rebase"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
@@ -37,42 +35,6 @@ const (
 )
 
 func pendingLock(schema string) int64 { return advisoryLock("keelson/pending/" + schema) }
-
-// commitTimes decides which appends need a flush. One that holds the lock through a quick commit costs others less than two
-// transactions do. Only flushes show how long commits take, so some appends always have one.
-type commitTimes struct {
-	mu      sync.Mutex
-	slow    int       // mu; flushes in a row that were not quick, or have not ended yet
-	sampled time.Time // mu; when the last one was sent
-}
-
-const (
-	quickCommit    = 2 * time.Millisecond
-	sampleInterval = 100 * time.Millisecond
-
-	// slowFlushes in a row show that commits are slow. Fewer may have waited for a processor.
-	slowFlushes = 3
-)
-
-func (t *commitTimes) wantsFlush() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.slow < slowFlushes && time.Since(t.sampled) < sampleInterval {
-		return false
-	}
-	t.sampled = time.Now()
-	t.slow++
-	return true
-}
-
-// note records a flush that has succeeded.
-func (t *commitTimes) note(took time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if took < quickCommit {
-		t.slow = 0
-	}
-}
 
 // flush is the second transaction of a pipelined append, whose result has not been read yet.
 type flush struct {
@@ -112,16 +74,12 @@ func (c conn) sendAndFlush(ctx context.Context, steps []step, a *sqllog.Append) 
 		}
 		return err
 	}
-	appended := time.Now()
 	f := &flush{Flush: sqllog.Flush{Done: make(chan struct{}), Cancel: cancel}, finish: func() error {
 		err := commitAppend(c.pg, func() error {
 			readErr := c.readSteps(pipeline, late)
 			commitErr := pipeline.Close()
 			return cmp.Or(readErr, commitErr, checkIdle(c.pg))
 		})
-		if err == nil {
-			c.l.commitTimes.note(time.Since(appended))
-		}
 		c.l.noteFlushError(err)
 		c.l.noteIfDropped(longer, c.pg)
 		return err

@@ -65,7 +65,6 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 		for range writes {
 			position++
 			batch := putAt(position, fmt.Sprint(position))
-			writer.ExpectSlowCommits()
 			testaid.Must(t, writer.Send(ctx, batch))
 			testaid.Must(t, writer.Await(ctx, batch))
 			wantHead(t, reader, batch.Position())

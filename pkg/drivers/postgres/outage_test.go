@@ -64,7 +64,6 @@ func testSnapshotOmitsPending(t *testing.T, p *pipes) {
 	testaid.Must(t, a.Send(t.Context(), acknowledged))
 	testaid.Must(t, a.Await(t.Context(), acknowledged))
 	p.standby(false)
-	a.ExpectSlowCommits()
 	testaid.Must(t, a.Send(t.Context(), putAt(3, "pending")))
 	p.awaitFlushes(1, "emit_message")
 	if head, records, err := p.offline(); head != (eventlog.Head{Position: 2, Seq: 2, Revision: 2}) || records != 2 || err != nil {

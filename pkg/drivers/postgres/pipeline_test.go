@@ -259,7 +259,6 @@ func testOlderServer(t *testing.T, p *pipes) {
 
 	testaid.Must(t, older.Close())
 	testaid.Must(t, a.Report())
-	a.ExpectSlowCommits()
 	p.standby(false)
 	testaid.Must(t, a.Send(ctx, putAt(3, "b")))
 	p.awaitFlushes(1, "emit_message")

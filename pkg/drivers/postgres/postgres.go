@@ -57,7 +57,6 @@ type Log struct {
 	flushes       bool        // it knows provisional batches; set by Open
 	besideUnaware atomic.Bool // another instance does not
 	denied        atomic.Bool // the role has lost the right to flush
-	commitTimes   commitTimes
 
 	dropped atomic.Pointer[time.Time] // when a connection was last lost; nil once no commit from before waits: see stall.go
 }
@@ -123,7 +122,7 @@ func connect(ctx context.Context, opt Options, previous *Log) (*Log, error) {
 func newLog(set *settings, opt Options) *Log {
 	logger := cmp.Or(opt.Logger, logrus.NewEntry(logrus.StandardLogger()))
 	logger = logger.WithFields(logrus.Fields{"database": set.pool.ConnConfig.Database, "schema": set.schema})
-	l := &Log{opt: opt, set: set, logger: logger, commitTimes: commitTimes{slow: slowFlushes}}
+	l := &Log{opt: opt, set: set, logger: logger}
 	l.dropped.Store(new(time.Now()))
 	conns := int(set.pool.MaxConns)
 	l.core = sqllog.New(sqllog.Config{

@@ -108,7 +108,6 @@ func TestSlowCommitsBehindPooler(t *testing.T) {
 		for i, log := range logs {
 			writes.Go(func() {
 				s := sender{log, log.Pipeline()}
-				s.ExpectSlowCommits()
 				stored, err := s.inTurn(t.Context(), 5*round, fmt.Sprint(i))
 				if errors.Is(err, eventlog.ErrStale) { // the connection was lost during the turn, and a store takes another one
 					stored, err = s.inTurn(t.Context(), 5*round, fmt.Sprint(i))
