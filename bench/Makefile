@@ -12,6 +12,8 @@ BENCH_POSTGRES ?= list-pages,update200
 BENCH_KUBERNETES ?= 1.38,1.34
 # The store of make bench-large: 20 GiB of values, and 3 GiB of memory.
 BENCH_LARGE ?= -keys 5242880 -memory 3072
+# Kubernetes' limit of pods.
+BENCH_PODS = -objects 150000 -size 15000
 # A directory on the disk to be measured; PostgreSQL's user must have access to it.
 BENCH_DIR ?= /var/tmp/keelson-bench
 BENCH_ROUNDS ?= -rounds 5 -duration 5s
@@ -29,10 +31,10 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m steady:13m single:14m start:4m distant:7m light:12m idle:5m commits:11m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
+BENCH_STEPS ?= edge:17m steady:13m single:14m real:40m start:4m distant:7m light:12m idle:5m commits:11m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
 
 .PHONY: all
-all: prepare ## measure the published tables, and write them into README.md; needs root (an hour)
+all: prepare ## measure the published tables, and write them into README.md; needs root (90 minutes)
 	@for step in $(BENCH_STEPS); do \
 		name=$${step%:*}; echo "$$(date +%T) $$name"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
@@ -87,6 +89,19 @@ aged: ## measure questions about a day of 5,000 and of 50,000 objects (20 minute
 aged-distant: ## measure questions about a day of 200,000 versions in a PostgreSQL that is 10 ms away
 	$(MAKE) -C .. build
 	cd .. && $(BENCH_RUN) ./internal/testaid/aged/measure -postgres 10ms
+
+# For example, BENCH_REAL='-objects 10000 -size 5000 -profiles /tmp' for make real-once prints one table, and writes CPU profiles.
+BENCH_REAL ?= -readme README.md -duration 10s
+
+.PHONY: real real-once
+real-once: ## compare one server with etcd on 40,000 objects of 12 KB (8 minutes)
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL)
+
+real: real-once ## also with encrypted objects, with 150,000 of 15 KB, on three nodes, and on PostgreSQL (30 minutes)
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-encrypted -encrypted
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-limit $(BENCH_PODS) -systems etcd,keelson
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-cluster $(BENCH_PODS) -systems etcd-cluster,keelson-cluster
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-pg -systems kine-pg,keelson-pg
 
 .PHONY: hosted
 hosted: ## compare many control planes under churn on keelson, kine and etcd (at most 4 minutes)

@@ -105,7 +105,8 @@ func run(s settings, o *objects) (err error) {
 			}
 		}
 	}
-	table := report.Caption("%d objects of %d bytes; medians of %d alternating rounds", o.count, o.size, s.rounds) + format(columns, figures)
+	table := report.Caption("%s objects of %s bytes. Alternating rounds: %d of %s",
+		report.Number(float64(o.count)), report.Number(float64(o.size)), s.rounds, s.length) + format(columns, figures)
 	fmt.Fprintln(os.Stdout, table)
 	return report.ReplaceTable(s.readme, s.table, table)
 }
