@@ -12,8 +12,6 @@ BENCH_POSTGRES ?= list-pages,update200
 BENCH_KUBERNETES ?= 1.38,1.34
 # The store of make bench-large: 20 GiB of values, and 3 GiB of memory.
 BENCH_LARGE ?= -keys 5242880 -memory 3072
-# Kubernetes' limit of pods.
-BENCH_PODS = -objects 150000 -size 15000
 # A directory on the disk to be measured; PostgreSQL's user must have access to it.
 BENCH_DIR ?= /var/tmp/keelson-bench
 BENCH_ROUNDS ?= -rounds 5 -duration 5s
@@ -99,8 +97,8 @@ real-once: ## compare one server with etcd on 40,000 objects of 12 KB (8 minutes
 
 real: real-once ## also with encrypted objects, with 150,000 of 15 KB, on three nodes, and on PostgreSQL (30 minutes)
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-encrypted -encrypted
-	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-limit $(BENCH_PODS) -systems etcd,keelson
-	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-cluster $(BENCH_PODS) -systems etcd-cluster,keelson-cluster
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-limit -objects 150000 -size 15000 -systems etcd,keelson
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-cluster -systems etcd-cluster,keelson-cluster
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-pg -systems kine-pg,keelson-pg
 
 .PHONY: hosted
