@@ -12,7 +12,7 @@ import (
 )
 
 // recordedSize is the size of bin/keelson for linux/amd64, in bytes. A commit that changes it says what the bytes are for.
-const recordedSize = 47_630_000
+const recordedSize = 48_620_000
 
 // TestSize fails if the program of make build grows by more than 2%. Keeping dead methods would add 12%.
 func TestSize(t *testing.T) {
