@@ -2,9 +2,9 @@ package cluster_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -169,9 +169,10 @@ func TestClusterMetrics(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	before := nodeMetrics(t, follower)
-	value := strings.Repeat("x", 100_000)
+	value := make([]byte, 100_000)
+	_, _ = rand.Read(value) // so that it does not compress
 	for range 10 {
-		if _, err := follower.client.Put(ctx, "k", value); err != nil {
+		if _, err := follower.client.Put(ctx, "k", string(value)); err != nil {
 			t.Fatal(err)
 		}
 	}
