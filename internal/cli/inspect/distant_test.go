@@ -36,15 +36,14 @@ func TestHistoryRoundTrips(t *testing.T) {
 		var trips int64
 		for range 5 { // the server's housekeeping may add some
 			link.HistoryTrips.Store(0)
-			began := time.Now()
+			link.HistoryLogins.Store(0)
 			if stdout, stderr, _ := clitest.Run(t, nil, strings.Fields(c.question+from)...); !strings.Contains(stdout, c.answer) {
 				t.Fatalf("%s:\n%s%s", c.question, stdout, stderr)
 			}
 			// On a slow machine, the question outlasts several connections, and each new one has to log in.
-			const connectionTime, loginTrips = 3 * time.Second, 6
-			trips = link.HistoryTrips.Load()
-			if renewals := int64(time.Since(began) / connectionTime); trips > 0 {
-				trips = max(trips-renewals*loginTrips, 1)
+			const loginTrips = 6
+			if trips = link.HistoryTrips.Load(); trips > 0 {
+				trips = max(trips-max(link.HistoryLogins.Load()-1, 0)*loginTrips, 1)
 			}
 			if trips <= c.most {
 				break

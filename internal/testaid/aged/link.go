@@ -3,6 +3,7 @@ package aged
 import (
 	"bytes"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,9 +12,10 @@ import (
 
 // Link stands for the network between servers and their database, and counts its use.
 type Link struct {
-	Connections  atomic.Int64
-	RoundTrips   atomic.Int64 // how often the database has begun to answer
-	HistoryTrips atomic.Int64 // those on connections that only read the history, from their login on
+	Connections   atomic.Int64
+	RoundTrips    atomic.Int64 // how often the database has begun to answer
+	HistoryTrips  atomic.Int64 // those on connections that only read the history, from their login on
+	HistoryLogins atomic.Int64 // the number of those connections
 
 	proxy *proxy.Proxy
 }
@@ -37,6 +39,7 @@ func (l *Link) serve(c proxy.Conn, target string, delay time.Duration) {
 		asked.Store(true)
 	})
 	var uncounted int64
+	var login sync.Once
 	answers := proxy.Tap(size, func([]byte) {
 		if !asked.Swap(false) {
 			return
@@ -44,6 +47,7 @@ func (l *Link) serve(c proxy.Conn, target string, delay time.Duration) {
 		l.RoundTrips.Add(1)
 		uncounted++
 		if ofHistory.Load() && !ofSteps.Load() {
+			login.Do(func() { l.HistoryLogins.Add(1) })
 			l.HistoryTrips.Add(uncounted)
 			uncounted = 0
 		}
