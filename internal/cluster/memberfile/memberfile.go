@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/keelson-io/keelson/internal/backup/lineage"
@@ -60,47 +61,51 @@ func IsHere(h system.Host, dir string) bool { return Load(dir).Holder.Is(holder(
 
 // Take records that the member runs here, with others at peerURLs. A founder keeps its record until it is joined.
 func Take(h system.Host, dir string, peerURLs []string, r roster.Roster) error {
-	s := Load(dir)
-	if len(peerURLs) > 0 {
-		s = Seat{PeerURLs: peerURLs, Yielded: s.Yielded, Legacy: s.Legacy}
-	}
-	if r.Exists() {
-		s.Legacy = r.Legacy()
-	}
-	s.Holder = holder(h, dir)
-	return s.save(dir)
+	return edit(dir, func(s *Seat) {
+		if len(peerURLs) > 0 {
+			*s = Seat{PeerURLs: peerURLs, Yielded: s.Yielded, Legacy: s.Legacy}
+		}
+		if r.Exists() {
+			s.Legacy = r.Legacy()
+		}
+		s.Holder = holder(h, dir)
+	})
 }
 
 // Appoint makes the data in dir the founder.
 func Appoint(dir string) error {
-	s := Load(dir)
-	return Seat{PeerURLs: s.PeerURLs, Legacy: s.Legacy, Founder: true}.save(dir)
+	return edit(dir, func(s *Seat) { *s = Seat{PeerURLs: s.PeerURLs, Legacy: s.Legacy, Founder: true} })
 }
 
 // MakeFirst lets the single server in dir start a cluster without waiting for the other nodes.
-func MakeFirst(dir string) error { return Seat{First: true}.save(dir) }
+func MakeFirst(dir string) error { return edit(dir, func(s *Seat) { *s = Seat{First: true} }) }
 
 // Return records that the node joins again in place of member former, until Take knows the other members.
 func Return(dir string, former uint64) error {
-	s := Load(dir)
-	s.Former, s.Founder, s.First = former, false, false
-	return s.save(dir)
+	return edit(dir, func(s *Seat) { s.Former, s.Founder, s.First = former, false, false })
 }
 
 // Retire records why the node stays out for good. An empty reason takes that back.
 func Retire(dir, why string) error {
-	s := Load(dir)
-	if s.Retired == why {
+	if Load(dir).Retired == why {
 		return nil
 	}
-	s.Retired = why
-	return s.save(dir)
+	return edit(dir, func(s *Seat) { s.Retired = why })
 }
 
 // Yield records that the node has stopped for the recovery of this time.
 func Yield(dir string, recovery time.Time) error {
+	return edit(dir, func(s *Seat) { s.Yielded = recovery })
+}
+
+// editing keeps the tasks of a node from overwriting each other's changes.
+var editing sync.Mutex
+
+func edit(dir string, change func(*Seat)) error {
+	editing.Lock()
+	defer editing.Unlock()
 	s := Load(dir)
-	s.Yielded = recovery
+	change(&s)
 	return s.save(dir)
 }
 
