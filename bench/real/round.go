@@ -69,7 +69,7 @@ func (r *round) phases(ctx context.Context) error {
 		{"create", func() ([]time.Duration, error) { return r.writeFirst(ctx, r.count) }},
 		{steady, func() ([]time.Duration, error) { return r.update(ctx, 300, r.length) }},
 		{"busy updates", func() ([]time.Duration, error) { return r.update(ctx, 0, r.length) }},
-		{list, func() ([]time.Duration, error) { return r.load.list(ctx) }},
+		{list, func() ([]time.Duration, error) { return r.list(ctx) }},
 	} {
 		if err := r.measure(ctx, phase.name, phase.play); err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)

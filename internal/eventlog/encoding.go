@@ -1,11 +1,11 @@
 package eventlog
 
 import (
-	"slices"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 )
 
 // The encoding of records and batches, for drivers that store or send them as

@@ -10,7 +10,7 @@ import (
 
 // A packed batch is an encoded one, compressed:
 //
-//	format(1 byte)=2 batch, compressed by S2 checksum(4)
+//	format(1 byte)=2 batch, as a Snappy block checksum(4)
 //
 // The checksum covers the bytes before it.
 const (
@@ -27,7 +27,7 @@ func PackBatch(encoded []byte) []byte {
 	}
 	buffer := packBuffers.Get().(*[]byte) //nolint:forcetypeassert // the pool has nothing else
 	defer packBuffers.Put(buffer)
-	*buffer = s2.Encode((*buffer)[:cap(*buffer)], encoded)
+	*buffer = s2.EncodeSnappy((*buffer)[:cap(*buffer)], encoded)
 	if len(*buffer) > len(encoded)/8*7 {
 		return encoded
 	}

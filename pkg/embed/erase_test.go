@@ -2,6 +2,7 @@ package embed
 
 import (
 	"bytes"
+	"crypto/rand"
 	"fmt"
 	"io/fs"
 	"os"
@@ -76,8 +77,10 @@ func TestDeletedValuesLeaveNode(t *testing.T) {
 	if found := filesWithDeleted(t, cfg.DataDir); len(found) != 1 || filepath.Dir(found[0]) != "raft/wal" {
 		t.Errorf("deleted values are in %v, want only the Raft log", found)
 	}
+	filler := make([]byte, 1<<20)
+	_, _ = rand.Read(filler) // so that it takes as much in the Raft log
 	for range 48 {
-		testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), "filler", strings.Repeat("x", 1<<20))))
+		testaid.Must(t, errorOf(n.client.Put(testaid.Context(t), "filler", string(filler))))
 	}
 	testaid.Must(t, errorOf(n.client.Defragment(testaid.Context(t), n.Endpoint())))
 	testaid.Must(t, errorOf(n.client.Delete(testaid.Context(t), "filler")))

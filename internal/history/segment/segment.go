@@ -21,7 +21,7 @@ import (
 
 const (
 	format = 1
-	// scratchFormat has S2 in place of zstd. It never outlives its process.
+	// scratchFormat has Snappy in place of zstd. It never outlives its process.
 	scratchFormat = 0xff
 )
 
@@ -58,7 +58,7 @@ type Encoder struct {
 func (e *Encoder) Seal(payload []byte) []byte {
 	if e.Scratch {
 		e.data = slices.Grow(append(Reuse(e.data), scratchFormat), s2.MaxEncodedLen(len(payload)))
-		e.data = e.data[:1+len(s2.Encode(e.data[1:cap(e.data)], payload))]
+		e.data = e.data[:1+len(s2.EncodeSnappy(e.data[1:cap(e.data)], payload))]
 		return e.withChecksum()
 	}
 	window := smallWindow

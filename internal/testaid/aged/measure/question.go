@@ -31,9 +31,9 @@ func usage(p *os.Process) (cpu time.Duration, kib int64) {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid)) // if it has exited, its exit code is reported
 	_, rest, _ := strings.Cut(string(stat), ") ")
 	if fields := strings.Fields(rest); len(fields) > 12 {
-		var user, system time.Duration
+		var user, system int64
 		_, _ = fmt.Sscan(fields[11]+" "+fields[12], &user, &system)
-		cpu = (user + system) * 10 * time.Millisecond
+		cpu = time.Duration(user+system) * 10 * time.Millisecond
 	}
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Pid))
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")
