@@ -493,6 +493,9 @@ func (l *Log) applyChange(ctx context.Context, e *raftpb.Entry) error {
 	}
 	members, refused := l.Members().after(cc.GetType(), c)
 	if refused == nil && c.Roster.Exists() {
+		if !l.Members().Roster.Exists() {
+			l.logger.Info("the cluster has recorded its roster, and compresses its log; release ff0d5a77 no longer reads this node's data")
+		}
 		l.markRoster(ctx)
 	}
 	if refused == nil {

@@ -100,7 +100,7 @@ func TestOwnBackupInBucket(t *testing.T) {
 
 func TestNotFoundExplainsHistory(t *testing.T) {
 	t.Parallel()
-	for retention, want := range map[string]string{"0": "The history is off", "1h": "The history reaches back to 2"} {
+	for retention, want := range map[string]string{"0": "The history is off", "1h": "The history reaches back at least to 2"} {
 		s := serverWith(t, "--history-retention="+retention)
 		putDeleted(s, "configmaps/default/app", "v1", "ConfigMap", "", "")
 		s.CompactAll()

@@ -95,7 +95,7 @@ func (r reach) explain(command string) (text string) {
 	case r.whole && r.oldest.IsZero():
 		text = "\nThe history reaches back to the first write."
 	case !r.oldest.IsZero():
-		text = "\nThe history reaches back to " + query.LocalTime(r.oldest) + "."
+		text = "\nThe history reaches back at least to " + query.LocalTime(r.oldest) + "."
 	}
 	if len(r.backups) == 0 {
 		return text

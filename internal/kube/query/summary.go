@@ -210,9 +210,10 @@ func Abridge(all []*Activity, n int) (kept []*Activity, rest string) {
 	if first < 0 || first+n >= len(all) {
 		return all, ""
 	}
-	changes := 0
+	changes, objects := 0, make(map[[2]string]bool)
 	for _, a := range all[first+n:] {
 		changes += int(a.Changes)
+		objects[[2]string{a.Namespace, a.Name}] = true
 	}
-	return all[:first+n], Count(changes, "more change", "more changes") + " by controllers to " + Count(len(all)-first-n, "object", "objects")
+	return all[:first+n], Count(changes, "more change", "more changes") + " by controllers to " + Count(len(objects), "object", "objects")
 }
