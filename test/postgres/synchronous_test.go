@@ -19,7 +19,8 @@ func TestSynchronousStandby(t *testing.T) {
 	f.progress(200)
 	f.disconnect()
 	harness.Eventually(t, "the wait of an append has ended", func() bool {
-		return len(query(t, db.primary, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'moved|COMMIT'")) > 0
+		return len(query(t, db.primary, `SELECT pg_cancel_backend(pid) FROM pg_stat_activity
+			WHERE wait_event = 'SyncRep' AND query ~ 'moved|COMMIT|emit_message'`)) > 0
 	})
 	// An instance that wrongly regards the write as durable would show it now.
 	harness.Eventually(t, "the primary has a write that the standby lacks", func() bool {
