@@ -232,6 +232,9 @@ func (b *badNetwork) check() {
 			short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			at, err := n.Head(short)
+			if err != nil {
+				t.Logf("%+v: %v", n.Status(), err)
+			}
 			return err == nil && at >= b.highest
 		})
 		if first == nil {
