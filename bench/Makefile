@@ -29,10 +29,10 @@ quick: ## measure the main workloads on etcd, kine and keelson (10 minutes)
 	$(BENCH_RUN) . run $(BENCH_FLAGS) -rounds 3 -duration 2s -workloads '$(BENCH_QUICK)' -out results-quick.json
 
 # The steps of make all, each with the time after which it is stopped.
-BENCH_STEPS ?= edge:17m steady:13m single:14m real:40m start:4m distant:7m light:12m idle:5m commits:11m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
+BENCH_STEPS ?= edge:17m steady:13m single:14m real:60m start:4m distant:7m light:12m idle:5m commits:11m reads:6m tasks:7m backup-cost:5m cluster:5m postgres:4m gray:20m
 
 .PHONY: all
-all: prepare ## measure the published tables, and write them into README.md; needs root (90 minutes)
+all: prepare ## measure the published tables, and write them into README.md; needs root (two hours)
 	@for step in $(BENCH_STEPS); do \
 		name=$${step%:*}; echo "$$(date +%T) $$name"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${step#*:} || failed="$$failed $$name"; \
@@ -77,7 +77,7 @@ reads tasks:
 	$(BENCH_RUN) ./kube $(BENCH_FLAGS) -readme README.md -versions $(BENCH_KUBERNETES) $@
 
 .PHONY: aged
-aged: ## measure questions about a day of 5,000 and of 50,000 objects (20 minutes)
+aged: ## measure questions about a day of 5,000 and of 50,000 objects (25 minutes)
 	$(MAKE) -C .. build
 	cd .. && for scale in 1 10; do for rounds in 0 3; do \
 		$(BENCH_RUN) ./internal/testaid/aged/measure -dir $(BENCH_DIR) -scale $$scale -rounds $$rounds || exit; \
@@ -95,10 +95,11 @@ BENCH_REAL ?= -readme README.md -duration 10s
 real-once: ## compare one server with etcd on 40,000 objects of 12 KB (8 minutes)
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL)
 
-real: real-once ## also with encrypted objects, with 150,000 of 15 KB, on three nodes, and on PostgreSQL (30 minutes)
+real: real-once ## also with encrypted objects, with 150,000 of 15 KB, on three nodes, and on PostgreSQL (45 minutes)
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-encrypted -encrypted
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-limit -objects 150000 -size 15000 -systems etcd,keelson
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-cluster -systems etcd-cluster,keelson-cluster
+	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-cluster-limit -objects 150000 -size 15000 -systems etcd-cluster,keelson-cluster
 	$(BENCH_RUN) ./real -dir $(BENCH_DIR) $(BENCH_REAL) -rounds 1 -table real-pg -systems kine-pg,keelson-pg
 
 .PHONY: hosted
