@@ -209,8 +209,8 @@ var onMariaDB = []System{
 		Name: "keelson-my", Base: "kine-my", Bulk: true, Pprof: true, program: "keelson", mariadb: true,
 		Doc: "keelson on MariaDB; CPU time and bytes include MariaDB's, memory does not",
 		args: func(p place) []string {
-			if proxy.Network(p.mariadb) == "tcp" {
-				return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@"+p.mariadb+"/keelson")
+			if proxy.Network(p.mariadb) == "tcp" { // unencrypted, like kine's connection
+				return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@"+p.mariadb+"/keelson?tls=false")
 			}
 			return append(clientArgs(p), "--datastore", "mysql://"+mariadbUser+"@/keelson?socket="+p.mariadb)
 		},
