@@ -36,7 +36,7 @@ BENCH_STEPS ?= $(foreach step,$(BENCH_LIMITS),$(firstword $(subst :, ,$(step))))
 with-limit = $(if $(findstring :,$1),$1,$(or $(filter $1:%,$(BENCH_LIMITS)),$(error BENCH_STEPS: $1 is not one of $(BENCH_LIMITS))))
 
 .PHONY: all
-all: prepare ## measure the tables of README.md, and write them into it; needs root (110 minutes)
+all: prepare ## measure the tables of README.md, and write them into it; needs root (100 minutes)
 	@set -- $(foreach step,$(BENCH_STEPS),$(call with-limit,$(step))); failed=; while [ $$# -gt 0 ]; do \
 		name=$${1%:*}; echo "$$(date +%T) $$name; to continue from here: make bench-all BENCH_STEPS='$$failed$$*'"; \
 		$(BENCH_BINARY) $(MAKE) $$name BENCH_LIMIT=$${1#*:} || failed="$$failed$$1 "; shift; \
