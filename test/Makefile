@@ -244,12 +244,12 @@ $(KEELSON_CACHE)/kubernetes-node-%/bin:
 COREDNS_VERSION = 1.8.4
 KEELSON_COREDNS ?= $(KEELSON_CACHE)/coredns-$(COREDNS_VERSION)/bin/coredns
 
-# RUN selects setups, and FOCUS selects Kubernetes' tests.
+# RUN selects setups, and FOCUS selects Kubernetes' tests. With CLIENTS=3, kube-apiserver also uses the node that is killed.
 .PHONY: conformance
 conformance: export KEELSON_TEST_BACKEND ?= keelson
 conformance: $(call path,$(KEELSON_COREDNS))
 	$(call prebuild,e2e.test ginkgo agnhost nonewprivs sample-apiserver)
-	KEELSON_TIER=conformance COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)'
+	KEELSON_TIER=conformance COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)' $(CLIENTS:%=-clients %)
 
 $(KEELSON_CACHE)/coredns-%/bin/coredns:
 	$(call conda,$(KEELSON_CACHE)/coredns-$*,coredns=$*,KEELSON_COREDNS)

@@ -22,7 +22,10 @@ import (
 	"github.com/keelson-io/keelson/test/harness"
 )
 
-var focus = flag.String("focus", "", "run only the conformance tests that match this regular expression")
+var (
+	focus   = flag.String("focus", "", "run only the conformance tests that match this regular expression")
+	clients = flag.Int("clients", 2, "how many of the three nodes kube-apiserver uses; the third is the one that is killed")
+)
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
@@ -35,7 +38,7 @@ func TestConformance(t *testing.T) {
 		})
 		s.inSetup(t, string(backend)+"/failovers", func(t *testing.T, p part) {
 			nodes := harness.StartCluster(t, backend)
-			r := s.start(t, p, nodes[:2]...)
+			r := s.start(t, p, nodes[:*clients]...)
 			failovers := failOverUntil(t, r.Done(), nodes, nodes[2])
 			checkFailovers(t, failovers, r.wait(t))
 		})
