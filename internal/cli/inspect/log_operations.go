@@ -79,7 +79,7 @@ func (l *logger) printOperation(ctx context.Context, all *source.Reader, targets
 	op, err := operations.Find(ctx, all.Store, targets, l.operation)
 	switch {
 	case errors.Is(err, query.ErrArgument):
-		return config.Usagef("%s; keelson log --operations lists the operations", err)
+		return config.Usagef("%s", err)
 	case err != nil:
 		return err
 	case l.format == "json":

@@ -113,9 +113,28 @@ func TestNotFoundExplainsHistory(t *testing.T) {
 		if page := clitest.Visit(t, s.Endpoint).GetStatus("/object?key=/typo", http.StatusNotFound); !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}
-		_, oldest, _ := strings.Cut(prints(t, clitest.ExitUsage, "diff --at=1h"+server, want), "the oldest time to select is ")
-		oldest, _, _ = strings.Cut(oldest, ";")
-		prints(t, clitest.ExitOK, "ls --at="+oldest+server, "using revision")
+		prints(t, clitest.ExitUsage, "diff --at=1h"+server, want)
+	}
+}
+
+// TestTimeBeforeTheHistory follows the advice. It must name its flag, because --since selects the state of a second earlier.
+func TestTimeBeforeTheHistory(t *testing.T) {
+	t.Parallel()
+	for _, compacted := range []bool{false, true} {
+		s := serverWith(t)
+		putDeleted(s, "configmaps/default/app", "v1", "ConfigMap", "", "")
+		server := " --endpoints=" + s.Endpoint
+		if compacted {
+			s.CompactAll()
+			putDeleted(s, "configmaps/default/later", "v1", "ConfigMap", "", "")
+		}
+		for command, code := range map[string]int{"diff --at=1h": clitest.ExitUsage, "undo --dry-run --since=1h": clitest.ExitFailed} {
+			refusal := prints(t, code, command+server, "the earliest state is --at=")
+			if strings.Contains(refusal, "a backup may have it") != compacted {
+				t.Errorf("only a compacted store can lack what a backup has, but with compacted=%t, %s says: %s", compacted, command, refusal)
+			}
+			prints(t, clitest.ExitOK, "ls "+regexp.MustCompile(`--at=[^;\s]+`).FindString(refusal)+server, "using revision")
+		}
 	}
 }
 

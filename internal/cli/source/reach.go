@@ -115,8 +115,11 @@ func (o *Reader) Reach(ctx context.Context) string {
 	return r.explain(o.Command(r.backups...))
 }
 
-// Explain adds Reach to an error that a longer history might have prevented.
+// Explain says what the history has, if err is about something that it lacks.
 func (o *Reader) Explain(ctx context.Context, err error) error {
+	if errors.Is(err, past.ErrFuture) {
+		return advice.Hint(err, "; keelson log lists the revisions")
+	}
 	if !errors.Is(err, query.ErrNotStored) && !errors.Is(err, past.ErrCompacted) {
 		return err
 	}

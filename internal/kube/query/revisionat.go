@@ -70,7 +70,7 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			}
 		case at.After(until), v.After.After(until):
 			if !at.IsZero() {
-				oldest += ", and the oldest time to select is " + LocalTime(at.Add(time.Second-1))
+				oldest += ", and the earliest state is --at=" + LocalTime(at.Add(time.Second-1))
 			}
 			if over = v.Revision; v.Time.IsZero() && !v.After.After(until) {
 				overAt = at
@@ -95,7 +95,10 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			gap, LocalTime(until))
 	}
 	if err == nil && newest == 0 {
-		err = ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s; a backup may have it",
+		if compacted > 1 {
+			oldest += "; " + o.OlderAdvice("it")
+		}
+		err = ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s",
 			o.Name, LocalTime(until), oldest)
 	}
 	return newest, err

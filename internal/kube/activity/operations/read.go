@@ -180,7 +180,8 @@ func Find(ctx context.Context, o *query.Store, targets query.Targets, revision i
 	if _, oldest := o.Revisions(); revision <= oldest {
 		return nil, query.ErrNotStored.Errorf("revision %d is not stored: %s", revision, o.HistoryStart())
 	}
-	return nil, query.ErrArgument.Errorf("no person or pipeline has changed the selected objects at revision %d", revision)
+	return nil, query.ErrArgument.Errorf("no person or pipeline has changed the selected objects at revision %d; "+
+		"keelson log --operations lists the operations", revision)
 }
 
 // around limits a selection to the period in which the operation of a revision can be.
