@@ -95,13 +95,19 @@ func (o *Store) RevisionAt(ctx context.Context, until time.Time, allKeys bool, k
 			gap, LocalTime(until))
 	}
 	if err == nil && newest == 0 {
-		if compacted > 1 {
-			oldest += "; " + o.OlderAdvice("it")
-		}
-		err = ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s",
-			o.Name, LocalTime(until), oldest)
+		err = o.errTooEarly(until, oldest)
 	}
 	return newest, err
+}
+
+// errTooEarly refuses a time before the history. It points to backups only if something is compacted.
+func (o *Store) errTooEarly(until time.Time, oldest string) error {
+	_, compacted := o.Revisions()
+	if compacted > 1 {
+		oldest += "; " + o.OlderAdvice("it")
+	}
+	return ErrNotStored.Errorf("%s has no revision known to be from %s or earlier; the oldest one stored is %s",
+		o.Name, LocalTime(until), oldest)
 }
 
 // writtenAt returns when a version was written, according to the source, a new or changed
