@@ -92,11 +92,14 @@ func TestExpiryReturns(t *testing.T) {
 	t.Parallel()
 	s := postgresStore(t)
 	server, _ := start(t, s.cfg)
+	leases, lessor := clientv3.RetryLeaseClient(clientOf(t, server)), server.backend.newest().lessor
+	// A lessor reads the expiries when it takes over, which must not happen in the middle of the grant.
+	testaid.Must(t, errorOf(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 1})))
+	testaid.Eventually(t, "the lessor has expired a lease", func() bool { return lessor.Stats().Expired > 0 })
 	s.exec(t, "CREATE FUNCTION back() RETURNS trigger LANGUAGE plpgsql AS "+
 		"'BEGIN INSERT INTO keelson.renewal VALUES (1, now(), true); RETURN NULL; END'",
 		"CREATE TRIGGER back AFTER INSERT ON keelson.log FOR EACH ROW "+
 			"WHEN (get_byte(NEW.header, 1) = 3) EXECUTE FUNCTION back()") // only the grant: the server writes records of its own
-	leases := clientv3.RetryLeaseClient(clientOf(t, server))
 	testaid.Must(t, errorOf(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: 3600})))
 	expired, err := sharedOf(server.backend.newest().data).ExpiredLeases(t.Context())
 	if err != nil || len(expired) > 0 {
