@@ -1,6 +1,7 @@
 package inspect_test
 
 import (
+	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/aged"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -33,6 +35,9 @@ func TestHistoryRoundTrips(t *testing.T) {
 		{"undelete ns/" + aged.Deleted, "app-9", 40},
 		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 20},
 	} {
+		if tier.Racing() { // a question then outlasts many connections, and each reads the indexes again
+			c.most = math.MaxInt64
+		}
 		var trips int64
 		for range 5 { // the server's housekeeping may add some
 			link.HistoryTrips.Store(0)
