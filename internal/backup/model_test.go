@@ -89,7 +89,9 @@ func (w *world) suffer(mishap string, s, other *modelSite) {
 			w.crowded[s.prefix] = true
 			alone := *w
 			alone.continuous = false
-			alone.boot(&modelSite{machine: alone.name("drill"), adapter: "drill", place: alone.newPlace(""), prefix: s.prefix, origin: "any"}, nil)
+			drill := &modelSite{machine: alone.name("drill"), adapter: "drill", place: alone.newPlace(""), prefix: s.prefix, origin: "any"}
+			alone.recover(drill, "restore") // --restore-if-empty refuses the backup of a server that runs
+			alone.boot(drill, nil)
 			w.names = alone.names
 		}
 	case "missing mount":
