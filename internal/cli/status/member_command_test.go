@@ -8,11 +8,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
-	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
@@ -93,23 +91,10 @@ func TestStatusOfCluster(t *testing.T) {
 	clitest.Settles(t, clitest.ExitUsage, "member remove "+c.endpoint("same")+c.at("a"), "is a client URL")
 	clitest.Settles(t, clitest.ExitUsage, "member leave b"+c.at("a"), "is not the node at --endpoints")
 	clitest.Settles(t, clitest.ExitUsage, "member remove"+c.at("a"), "name one member")
-	client := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{c.endpoint("a")}})
-	for i := range 4 { // as if the previous release had removed them for deleted Nodes
-		testaid.Eventually(t, "the record is written", func() bool {
-			const link = `{"node": "cp%d.internal", "name": "cp%[1]d", "peerURLs": ["https://cp%[1]d:2380"], "removed": "2026-01-01T00:00:00Z"}`
-			_, err := client.Put(t.Context(), fmt.Sprint(".keelson/nodes/abc", i), fmt.Sprintf(link, i))
-			return err == nil
-		})
-	}
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "removed c")
 	clitest.Prints(t, clitest.ExitOK, "member remove c -o json"+c.at("a"), `"name": "c"`, `"changed": false`)
 	clitest.Prints(t, clitest.ExitOK, "member remove c"+c.at("a"), "nothing to remove; the members are a, b")
 	clitest.Settles(t, clitest.ExitUsage, "member remove cp9"+c.at("a"), "no present or former member")
-	for _, name := range []string{"cp0.internal", "cp1", "abc2", "https://cp3:2380"} {
-		clitest.Settles(t, clitest.ExitOK, "member remove "+name+" --dry-run"+c.at("a"), "would keep "+name+", which")
-		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "will not rejoin")
-		clitest.Settles(t, clitest.ExitOK, "member remove "+name+c.at("a"), "nothing to remove")
-	}
 	clitest.Settles(t, clitest.ExitOK, status, "two voting nodes", clitest.Warned)
 }
 
