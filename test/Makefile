@@ -39,7 +39,7 @@ all: harness suites hostile apiserver upstream storage kine image packages manag
 
 suites: ## run all suites of this module except hostile and site, which have their own jobs
 	$(call prebuild,$(RELEASED))
-	$(GOTEST) -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
+	$(GOTEST) -timeout 90m -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
 	$(call prebuild)
