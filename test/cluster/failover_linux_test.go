@@ -64,13 +64,6 @@ var failovers = []failover{
 	}},
 }
 
-// whileTogether adapts f to two nodes, which have no failover while the leader runs alone.
-func (f failover) whileTogether(witness string) failover {
-	return failover{f.name, f.survives, func(c *cluster, leader *node, disk *faultdisk.Disk) func() {
-		return harness.FailEither(c.t, witness, leader.Server, c.others(leader)[0].Server, func() func() { return f.begin(c, leader, disk) })
-	}}
-}
-
 // TestFailoverIsOnlyAPause: whatever happens to the leader, clients that never retry get the true response to every
 // write, and the log has each write once.
 func TestFailoverIsOnlyAPause(t *testing.T) {
@@ -88,14 +81,13 @@ func TestFailoverIsOnlyAPause(t *testing.T) {
 				for _, f := range failovers {
 					if n == 2 {
 						harness.AwaitFailover(t, c.nodes[0].Server, c.nodes[1].Server)
-						f = f.whileTogether(witness)
 					}
 					leader := c.leader()
 					via := c.others(leader)
 					if f.survives {
 						via = c.nodes
 					}
-					c.failOver(f, leader, disks[leader], via, rnd.IntN(2) == 0)
+					c.failOver(f, leader, disks[leader], witness, via, rnd.IntN(2) == 0)
 				}
 			}
 		})
@@ -111,7 +103,7 @@ func TestFailoverBesideReleasedNode(t *testing.T) {
 	leader := c.nodes[0]
 	for _, f := range failovers {
 		c.makeLeader(leader)
-		c.failOver(f, leader, disks[leader], c.nodes[1:2], false)
+		c.failOver(f, leader, disks[leader], "", c.nodes[1:2], false)
 	}
 }
 
@@ -130,20 +122,32 @@ func startFailoverCluster(t *testing.T, witness string, programs ...string) (*cl
 }
 
 // failOver lets f happen while clients write through the nodes via.
-func (c *cluster) failOver(f failover, leader *node, disk *faultdisk.Disk, via []*node, compacting bool) {
-	t := c.t
-	c.serve("the previous fault", c.nodes...)
-	client := c.others(leader)[0].client
-	first := c.revision(client) + 1
-	writers := faults.NewWriters(t)
-	for _, x := range via {
-		writers.Add(fmt.Sprint(x.name, "/", first), x.client)
+func (c *cluster) failOver(f failover, leader *node, disk *faultdisk.Disk, witness string, via []*node, compacting bool) {
+	t, client := c.t, c.others(leader)[0].client
+	var first int64
+	var writers *faults.Writers
+	var end func()
+	begin := func() (abandon func()) {
+		c.serve("the previous fault", c.nodes...)
+		first, writers = c.revision(client)+1, faults.NewWriters(t)
+		for _, x := range via {
+			writers.Add(fmt.Sprint(x.name, "/", first), x.client)
+		}
+		if compacting {
+			writers.AddCompactor(fmt.Sprint("compactor/", first), client)
+		}
+		writers.Flow("before a "+f.name, "")
+		end = f.begin(c, leader, disk)
+		return func() {
+			writers.Abandon(end)
+			c.revokeLeases(client)
+		}
 	}
-	if compacting {
-		writers.AddCompactor(fmt.Sprint("compactor/", first), client)
+	if len(c.nodes) == 2 { // there is no failover while the leader runs alone
+		harness.FailEither(t, witness, leader.Server, c.others(leader)[0].Server, begin)
+	} else {
+		begin()
 	}
-	writers.Flow("before a "+f.name, "")
-	end := f.begin(c, leader, disk)
 	writers.Flow("during a "+f.name, leader.name+"/")
 	end()
 	writers.Flow("after a "+f.name, "")
@@ -155,6 +159,19 @@ func (c *cluster) failOver(f failover, leader *node, disk *faultdisk.Disk, via [
 	if leases, err := client.Leases(t.Context()); err != nil || len(leases.Leases) > 0 {
 		t.Fatalf("leases after a %s: %v, %v", f.name, leases, err)
 	}
+}
+
+func (c *cluster) revokeLeases(client *clientv3.Client) {
+	harness.Eventually(c.t, "no lease is left", func() bool {
+		left, err := client.Leases(c.t.Context())
+		if err != nil {
+			return false
+		}
+		for _, l := range left.Leases {
+			_, _ = client.Revoke(c.t.Context(), l.ID) // the next list has the outcome
+		}
+		return len(left.Leases) == 0
+	})
 }
 
 func (c *cluster) revision(client *clientv3.Client) (revision int64) {

@@ -28,6 +28,7 @@ type Writers struct {
 	t        testing.TB
 	running  sync.WaitGroup
 	stopping atomic.Bool
+	excused  atomic.Bool
 	all      []*writer
 }
 
@@ -82,7 +83,9 @@ func (ws *Writers) start(prefix string, c *clientv3.Client, rest time.Duration, 
 			err := round(w, ctx)
 			cancel()
 			if err != nil {
-				ws.t.Errorf("%s: %v", prefix, err)
+				if !ws.excused.Load() {
+					ws.t.Errorf("%s: %v", prefix, err)
+				}
 				return
 			}
 			w.rounds.Add(1)
@@ -108,6 +111,13 @@ func (ws *Writers) Flow(when, except string) {
 func (ws *Writers) stop() {
 	ws.stopping.Store(true)
 	ws.running.Wait()
+}
+
+// Abandon stops the writers, and accepts their errors from now on. They may need meanwhile to get an answer.
+func (ws *Writers) Abandon(meanwhile func()) {
+	ws.excused.Store(true)
+	meanwhile()
+	ws.stop()
 }
 
 // Finish stops the writers, and returns the log that their responses imply.
