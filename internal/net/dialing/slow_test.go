@@ -90,12 +90,14 @@ func TestSlowNameServer(t *testing.T) {
 		"postgres": func(t *testing.T) {
 			port := servertest.FreePort(t)
 			pgtest.ForTest(t, "listen_addresses=127.0.0.1", "port="+port)
-			clitest.NewServer(t, fmt.Sprintf("--datastore=postgres://%s:%s@slow.test:%s/postgres", pgtest.User, pgtest.Password, port))
+			url := fmt.Sprintf("postgres://%s:%s@slow.test:%s/postgres?sslmode=disable", pgtest.User, pgtest.Password, port)
+			clitest.NewServer(t, "--datastore="+url)
 		},
 		"mysql": func(t *testing.T) {
 			port := servertest.FreePort(t)
 			mytest.ForTest(t, "bind-address=127.0.0.1", "port="+port, "skip-name-resolve")
-			clitest.NewServer(t, fmt.Sprintf("--datastore=mysql://%s:%s@slow.test:%s/keelson", mytest.User, mytest.Password, port))
+			url := fmt.Sprintf("mysql://%s:%s@slow.test:%s/keelson?tls=false", mytest.User, mytest.Password, port)
+			clitest.NewServer(t, "--datastore="+url)
 		},
 		"takeover": func(t *testing.T) {
 			clitest.StartProcess(t, testaid.ShortDir(t), nil, "kine", "--listen-address=unix://kine.sock", "--metrics-bind-address=0", "--endpoint="+database).Says("connection refused")
