@@ -35,6 +35,9 @@ type Site struct {
 	boots int
 }
 
+// /proc/self shows the network of the main thread, so no site may get that one.
+func init() { runtime.LockOSThread() }
+
 // NewSite returns a site without hosts. It skips the test unless it runs as root.
 func NewSite(t testing.TB) *Site {
 	t.Helper()
