@@ -16,7 +16,8 @@ TAGS := -tags=grpcnotrace
 AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath $(TAGS) '-gcflags=k8s.io/...=-N -l -dwarf=false' '-gcflags=sigs.k8s.io/...=-N -l -dwarf=false'"
 
 # make lint vets all code. Tests mostly wait, so more of them run at once than there are cores.
-TEST_FLAGS := -vet=off -count=1 -parallel 4 -timeout 30m $(if $(V),-v)
+# The timeout is for a whole package. In the full tier, several take over 30 minutes beside another job.
+TEST_FLAGS := -vet=off -count=1 -parallel 4 -timeout $(if $(filter gate,$(KEELSON_TIER)),30m,90m) $(if $(V),-v)
 GOTEST := $(AS_BUILT) go test $(TEST_FLAGS)
 export PATH := $(PATH):/usr/sbin
 

@@ -39,7 +39,7 @@ all: harness suites hostile apiserver upstream storage kine image packages manag
 
 suites: ## run all suites of this module except hostile and site, which have their own jobs
 	$(call prebuild,$(RELEASED))
-	$(GOTEST) -timeout 90m -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
+	$(GOTEST) -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
 
 tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
 	$(call prebuild)
@@ -51,7 +51,7 @@ $(MODULES):
 	cd $@ && $(GOTEST) ./...
 
 upstream:
-	$(GOTEST) -timeout 90m -v ./upstream
+	$(GOTEST) -v ./upstream
 	$(GOTEST) $(call marked,$@) ./postgres
 
 controlplanes image packages:
@@ -107,7 +107,7 @@ in-cluster: ## run SUITES with keelson in a cluster of three
 	KEELSON_TEST_DATASTORE=cluster $(MAKE) $(SUITES) SEQUENCES=40
 
 storage:
-	KEELSON_TIER=kubernetes $(GOTEST) -timeout 60m -v ./upstream
+	KEELSON_TIER=kubernetes $(GOTEST) -v ./upstream
 
 kine:
 	$(GOTEST) -v ./transfer
@@ -128,10 +128,10 @@ simulation:
 	cd .. && $(GOTEST) -timeout 3h $(call marked,$@) ./internal/simulation
 
 gray:
-	cd ../bench && $(GOTEST) -timeout 60m $(call marked,$@) ./kube
+	cd ../bench && $(GOTEST) $(call marked,$@) ./kube
 
 managed patroni:
-	cd apiserver && $(GOTEST) -timeout 60m $(call marked,$@) .
+	cd apiserver && $(GOTEST) $(call marked,$@) .
 
 # Under root, a database server runs as another user, who cannot read root's cache.
 DATABASES := $(if $(filter 0,$(shell id -u)),/var/cache/keelson-tests,$(KEELSON_CACHE))
@@ -175,7 +175,7 @@ KEELSON_HELM ?= $(KEELSON_CACHE)/helm-$(HELM_VERSION)/bin/helm
 
 helm: $(KEELSON_HELM) $(KEELSON_MINIO)
 	$(MAKE) -C .. build
-	KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< KEELSON_MINIO=$(KEELSON_MINIO) $(GOTEST) -timeout 60m -v ./helm
+	KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< KEELSON_MINIO=$(KEELSON_MINIO) $(GOTEST) -v ./helm
 	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .
 
 ARGOCD_VERSION = 3.4.3
@@ -185,7 +185,7 @@ KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
 argocd: $(KEELSON_ARGOCD_BIN)
 	$(MAKE) -C .. build
 	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
-	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_ARGOCD_BIN=$< $(GOTEST) -timeout 60m $(call marked,$@) \
+	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_ARGOCD_BIN=$< $(GOTEST) $(call marked,$@) \
 		-exec $(ROOT)/.ci/isolated .
 
 $(KEELSON_CACHE)/argocd-%/bin:
@@ -215,14 +215,14 @@ flux: $(KEELSON_FLUX_BIN) $(KEELSON_CONTROLLERS_BIN)
 	$(MAKE) -C .. build
 	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
 	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_FLUX_BIN=$< KEELSON_CONTROLLERS_BIN=$(KEELSON_CONTROLLERS_BIN) \
-		$(GOTEST) -timeout 60m $(call marked,$@) .
+		$(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/flux-%/bin:
 	$(call compile,flux)
 	mv $@.tmp $@
 
 failovers: $(KEELSON_HELM)
-	cd ../bench && KEELSON_HELM=$< $(GOTEST) -timeout 60m $(call marked,$@) ./kube
+	cd ../bench && KEELSON_HELM=$< $(GOTEST) $(call marked,$@) ./kube
 
 browser: $(KEELSON_HELM)
 	cd apiserver && KEELSON_HELM=$< $(GOTEST) $(call marked,$@) .
