@@ -58,8 +58,8 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 		testaid.Must(t, err)
 		return n
 	}
-	// Polls repeat the statements of a read, and a slow machine makes more of them. They are the calls beyond a multiple of writes.
-	pagesWithoutPolls := fmt.Sprintf("shared_blks_hit * CASE WHEN calls > %d THEN calls - calls %% %[1]d ELSE calls END / calls", writes)
+	// Polls repeat the statements of a read, and a slow machine makes more of them. So each statement counts at most once per write.
+	pagesWithoutPolls := fmt.Sprintf("shared_blks_hit * least(calls, %d) / calls", writes)
 	pages := func() int {
 		p.query("SELECT pg_stat_statements_reset()::text")
 		for range writes {
