@@ -44,13 +44,20 @@ type relaying struct {
 
 const relayLeaderID = 77
 
-func startRelaying(t *testing.T, peerPort bool) *relaying {
+// startRelayLeader leaves the node to its caller.
+func startRelayLeader(t *testing.T) *relaying {
 	t.Helper()
 	disk := new(memlog.Disk)
 	r := &relaying{disk: disk, route: relay.NewSwitch(), waits: make(chan struct{}, 100)}
 	r.leader = startMember(t, memberOptions{disk: disk, peer: true, config: func(c *Config) { c.MemberID = relayLeaderID }})
+	return r
+}
+
+func startRelaying(t *testing.T, peerPort bool) *relaying {
+	t.Helper()
+	r := startRelayLeader(t)
 	r.member = startMember(t, memberOptions{
-		disk: disk, peer: peerPort,
+		disk: r.disk, peer: peerPort,
 		wrap:   func(s Store) Store { return hungStore{s, r.waits} },
 		config: func(c *Config) { c.Relay, c.Auth.ClientCertAuth = r.route, true },
 	})

@@ -46,7 +46,7 @@ type replica struct {
 
 func startReplica(t *testing.T) *replica {
 	t.Helper()
-	r := startRelaying(t, false)
+	r := startRelayLeader(t)
 	r.member = startMember(t, memberOptions{config: func(c *Config) { c.Relay = r.route }})
 	return &replica{relaying: r}
 }
