@@ -157,6 +157,9 @@ func (n *Node) addLearner(ctx context.Context, r roster.Roster, id uint64, a ros
 	if err != nil {
 		return err
 	}
+	// The changes outlive the call. The peer port may end it as soon as the former member is gone, and would refuse the next one.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
+	defer cancel()
 	log := n.newest()
 	for _, m := range former {
 		a.Listed = a.Listed || r.Machine(m.ID).Listed

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// RecheckPause is how soon the peer port ends the call of a node that is no member any more.
+const RecheckPause = recheckPause
+
 // hostsFunc is a resolver without SRV records.
 type hostsFunc func(host string) ([]string, error)
 

@@ -21,6 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/base/jobs"
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/cluster/jointoken"
 	"github.com/keelson-io/keelson/internal/cluster/memberfile"
@@ -447,6 +448,18 @@ func TestClusterSize(t *testing.T) {
 	oneCluster("k", all...)
 }
 
+// slowReplacement holds the leader between the removal of a former member and the addition of its successor, as a slow disk does.
+type slowReplacement struct{}
+
+func (slowReplacement) Levels() []logrus.Level { return logrus.AllLevels }
+
+func (slowReplacement) Fire(e *logrus.Entry) error {
+	if e.Data["action"] == jobs.ReplaceMember {
+		time.Sleep(5 * cluster.RecheckPause) // the caller is no member now, and the peer port ends its call
+	}
+	return nil
+}
+
 // TestJoinWithCertificates: with users, a certificate of the nodes' CA is not enough to join.
 func TestJoinWithCertificates(t *testing.T) {
 	tier.Gate(t)
@@ -468,6 +481,7 @@ func TestJoinWithCertificates(t *testing.T) {
 	if strings.Contains(a.said(), "CN="+a.ip) {
 		t.Error("the node warns about its own certificate")
 	}
+	a.log.LastEntry().Logger.AddHook(slowReplacement{})
 	a.do("member add", func(ctx context.Context, client *clientv3.Client) error {
 		if _, err := client.MemberAddAsLearner(ctx, []string{b.url()}); err != nil && !strings.Contains(err.Error(), "already exists") {
 			return err
@@ -475,6 +489,7 @@ func TestJoinWithCertificates(t *testing.T) {
 		return nil
 	})
 	oneCluster("k", all...)
+	testaid.AwaitLine(t, a.log, "replacing it")
 }
 
 // TestJoinAfterMemberAdd: member add without --learner leaves a cluster of one without a leader

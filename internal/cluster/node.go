@@ -37,6 +37,9 @@ const (
 	// joinTimeout is how long a node that joins asks one of the others.
 	joinTimeout = 5 * time.Second
 
+	// changeTimeout is how long it waits for the leader, which calls back, and commits up to two changes.
+	changeTimeout = 3 * joinTimeout
+
 	// joinPause is between the tries to join.
 	joinPause = 500 * time.Millisecond
 

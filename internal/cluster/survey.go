@@ -135,7 +135,7 @@ func plainCredentials(certs *listen.Certs) credentials.TransportCredentials {
 func (n *Node) call(ctx context.Context, address, named, method string, request profile) (response profile, err error) {
 	limit := joinTimeout
 	if method != methodDescribe {
-		limit = 3 * joinTimeout // the leader calls back, and commits up to two changes
+		limit = changeTimeout
 	}
 	ctx, cancel := dialing.WithTimeout(ctx, limit, address)
 	defer cancel()
