@@ -1,7 +1,6 @@
 package inspect_test
 
 import (
-	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/aged"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
-	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -35,27 +33,27 @@ func TestHistoryRoundTrips(t *testing.T) {
 		{"undelete ns/" + aged.Deleted, "app-9", 40},
 		{"undo --at=13h --dry-run --kubeconfig=/dev/null -n " + aged.Namespace, "configmap/app-0", 20},
 	} {
-		if tier.Racing() { // a question then outlasts many connections, and each reads the indexes again
-			c.most = math.MaxInt64
-		}
-		var trips int64
+		var trips, most int64
 		for range 5 { // the server's housekeeping may add some
 			link.HistoryTrips.Store(0)
 			link.HistoryLogins.Store(0)
+			began := time.Now()
 			if stdout, stderr, _ := clitest.Run(t, nil, strings.Fields(c.question+from)...); !strings.Contains(stdout, c.answer) {
 				t.Fatalf("%s:\n%s%s", c.question, stdout, stderr)
 			}
-			// On a slow machine, the question outlasts several connections, and each new one has to log in.
-			const loginTrips = 6
+			// On a slow machine, the question outlasts several connections. Each new one has to log in,
+			// and one that has reached its age takes the indexes with it.
+			const loginTrips, connectionAge = 6, 3 * time.Second
+			most = c.most * int64(1+time.Since(began)/connectionAge)
 			if trips = link.HistoryTrips.Load(); trips > 0 {
 				trips = max(trips-max(link.HistoryLogins.Load()-1, 0)*loginTrips, 1)
 			}
-			if trips <= c.most {
+			if trips <= most {
 				break
 			}
 		}
-		if trips == 0 || trips > c.most {
-			t.Errorf("%s takes %d round trips, want at most %d", c.question, trips, c.most)
+		if trips == 0 || trips > most {
+			t.Errorf("%s takes %d round trips, want at most %d", c.question, trips, most)
 		}
 	}
 }
