@@ -222,13 +222,24 @@ func (r *Report) judgeNoLeader() {
 }
 
 func (r *Report) judgeMissingWitness() {
-	const text, next = "The witness has not been added, so the cluster stops when either node fails", "Run both nodes with the same --witness and with access to it. It is then added within seconds."
-	if n := r.withWitness(func(w *Witness) bool { return w.Error != "" }); n != nil && r.count((*Node).Votes) == 1 {
-		r.add(CodeNoWitness, n, fmt.Sprintf("%s cannot use its --witness, so a second node would add no failover: %s.", n.Label(), n.Witness.Error),
-			"Give it access to "+n.Witness.Location+", or restart it with another --witness.")
-	} else if n != nil {
-		r.add(CodeNoWitness, nil, text+": "+n.Witness.Error+".", next)
-	} else if r.withWitness(func(*Witness) bool { return true }) != nil {
+	const text = "The witness has not been added, so the cluster stops when either node fails"
+	const next = "Run both nodes with the same --witness and with access to it. It is then added within seconds."
+	with := r.withWitness(func(*Witness) bool { return true })
+	failing := r.withWitness(func(w *Witness) bool { return w.Error != "" })
+	without := slices.IndexFunc(r.Nodes, func(n Node) bool { return n.Votes() && n.Complete && n.Witness == nil })
+	switch {
+	case with == nil:
+	case failing != nil && r.count((*Node).Votes) == 1:
+		r.add(CodeNoWitness, failing,
+			fmt.Sprintf("%s cannot use its --witness, so a second node would add no failover: %s.", failing.Label(), failing.Witness.Error),
+			"Give it access to "+failing.Witness.Location+", or restart it with another --witness.")
+	case without >= 0:
+		n := &r.Nodes[without]
+		r.add(CodeNoWitness, n, text+": "+n.Label()+" runs without --witness.",
+			"Give it the same --witness as "+with.Label()+", and restart it. The witness is then added within seconds.")
+	case failing != nil:
+		r.add(CodeNoWitness, nil, text+": "+failing.Witness.Error+".", next)
+	default:
 		r.add(CodeNoWitness, nil, text+".", next)
 	}
 }

@@ -87,3 +87,23 @@ func TestSilentNodeMayServe(t *testing.T) {
 		}
 	}
 }
+
+// A member keeps running through keelson join, so a witness in its settings file can be waiting for a restart.
+func TestAdviceForNodeWithoutWitness(t *testing.T) {
+	with := Node{ID: "1", Name: "a", Role: Follower, State: Up, Serving: true, Complete: true, Witness: &Witness{Location: "/share"}}
+	for name, c := range map[string]struct {
+		other    Node
+		restarts bool
+	}{
+		"it runs without one": {Node{ID: "2", Name: "b", Role: Follower, State: Up, Serving: true, Complete: true}, true},
+		"it is down":          {Node{ID: "2", Name: "b", Role: Voter, State: Down}, false},
+		"it has not reported": {Node{ID: "2", Name: "b", Role: Follower, State: Up}, false},
+	} {
+		r := Report{Datastore: Cluster, Nodes: []Node{with, c.other}}
+		r.Judge()
+		p := r.Problems[slices.IndexFunc(r.Problems, func(p Problem) bool { return p.Code == string(CodeNoWitness) })]
+		if restarts := strings.Contains(p.Text, "b runs without --witness") && strings.Contains(p.Next, "restart"); restarts != c.restarts {
+			t.Errorf("%s: %+v", name, p)
+		}
+	}
+}

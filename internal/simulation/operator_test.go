@@ -352,6 +352,8 @@ func (w *world) follow(f finding) bool {
 			return w.restore(m)
 		}
 		return w.followSetting(f)
+	case health.CodeNoWitness:
+		return w.followSetting(f)
 	case health.CodeWitnessRecord:
 		w.moveWitness()
 	case health.CodePurge:
@@ -388,13 +390,13 @@ func (w *world) holderOf(path string, otherwise *machine) *machine {
 	return otherwise
 }
 
-// followSetting puts back the backup settings that a node lacks.
+// followSetting puts back the settings that a node lacks.
 func (w *world) followSetting(f finding) bool {
 	node := w.named(f.Node)
 	if node == nil || node.role != wanted || !f.says("estart it") && !f.says("etting") {
 		return false
 	}
-	w.note("%s gets the site's backup settings", node)
+	w.note("%s gets the site's settings", node)
 	w.configure(node, true)
 	node.restart()
 	return true

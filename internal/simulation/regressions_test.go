@@ -48,8 +48,9 @@ var regressions = map[string]string{
 	"earlier snapshots": "5 dead-disks:1 quiet-spell:1",
 
 	// Other sites, on which a plan once failed.
-	"offline bucket":   "1122 restart-in-outage:1 bucket-away:894245 +new-address:352930",
-	"replaced machine": "18 replace:3 retired-boots:1",
+	"witness after a shrink": "1799575063 shrink:303457 grow:864900",
+	"offline bucket":         "1122 restart-in-outage:1 bucket-away:894245 +new-address:352930",
+	"replaced machine":       "18 replace:3 retired-boots:1",
 	"lost founder": "6015 lost-disks:827395 grow:27310 dead-disks:70688 purge:827255 bucket-away:173059 " +
 		"+lost-disks:721539 +lost-disks:465570 +replace:227408",
 	"inherited settings": "61 shrink:3 bucket-away:1 bucket-away:3 lost-disk:1",

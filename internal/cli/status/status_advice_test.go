@@ -38,7 +38,7 @@ func TestStatusAdviceForWitness(t *testing.T) {
 	testaid.Must(t, os.Mkdir(share, 0o700))
 	c.start("a", "--witness="+share, "--election-timeout=500")
 	c.start("b")
-	clitest.Settles(t, clitest.ExitFailed, status, "Run both nodes with the same --witness")
+	clitest.Settles(t, clitest.ExitFailed, status, "b runs without --witness", "Give it the same --witness as a, and restart it")
 	restart("b")
 	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
 
