@@ -3,8 +3,8 @@ package testaid
 import (
 	"go/scanner"
 	"go/token"
-	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -36,8 +36,7 @@ func Transcript(t testing.TB, text string) {
 }
 
 // Says reports whether text contains phrase, for checks that it must not. It fails the test if no
-// string in keelson's source has the phrase, because such a check would pass forever. The quick tier
-// leaves that out: Go repeats a test after a change to any file that the test has read.
+// string in the code under test has the phrase, because such a check would pass forever.
 func Says(t testing.TB, text, phrase string) bool {
 	t.Helper()
 	if tier.Runs("gate") {
@@ -50,8 +49,12 @@ func Says(t testing.TB, text, phrase string) bool {
 	return strings.Contains(text, phrase)
 }
 
-// packageDir is read before a test can change it. Unlike runtime.Caller, it works with -trimpath.
-var packageDir, _ = os.Getwd()
+// These are read before a test can change them.
+var (
+	packageDir, _ = os.Getwd() // unlike runtime.Caller, it works with -trimpath
+	environment   = os.Environ()
+	goProgram, _  = exec.LookPath("go")
+)
 
 // Path returns the location of a file of the repository.
 func Path(name string) string {
@@ -64,24 +67,30 @@ func Path(name string) string {
 	return filepath.Join(root, name)
 }
 
+// sourceStrings reads only the packages that the test links, because Go repeats a test after a change to any file that it has read.
 var sourceStrings = sync.OnceValues(func() (string, error) {
+	const ownFiles = `{{if and .Module .Module.Main (ne .Name "main")}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}`
+	list := exec.Command(goProgram, "list", "-deps", "-test", "-f", ownFiles)
+	list.Dir, list.Env, list.Stderr = packageDir, environment, os.Stderr
+	files, err := list.Output()
+	if err != nil {
+		return "", err
+	}
 	var all strings.Builder
-	visit := func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(filepath.Dir(path), "test") {
-			return err
+	for _, path := range slices.Compact(slices.Sorted(strings.Lines(string(files)))) {
+		path = strings.TrimSpace(path)
+		if strings.HasSuffix(path, "_test.go") || strings.HasSuffix(filepath.Dir(path), "test") {
+			continue
 		}
 		source, err := os.ReadFile(path)
+		if err != nil {
+			return "", err
+		}
 		var s scanner.Scanner
 		s.Init(token.NewFileSet().AddFile(path, -1, len(source)), source, nil, 0)
 		for _, kind, literal := s.Scan(); kind != token.EOF; _, kind, literal = s.Scan() {
 			text, _ := strconv.Unquote(literal) // empty for other tokens
 			all.WriteString(text)
-		}
-		return err
-	}
-	for _, dir := range []string{"pkg", "internal"} {
-		if err := filepath.WalkDir(Path(dir), visit); err != nil {
-			return "", err
 		}
 	}
 	return all.String(), nil
