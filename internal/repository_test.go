@@ -87,3 +87,19 @@ func TestTiersAreVisible(t *testing.T) {
 		}
 	}
 }
+
+// TestChoicesAreSeeded: a test that chooses by chance or by the clock can fail a change that has nothing to do with it.
+func TestChoicesAreSeeded(t *testing.T) {
+	benchmark := regexp.MustCompile(`(?ms)^func Benchmark.*?^}$`)
+	unseeded := regexp.MustCompile(`(?m)^.*(rand\.(N|Perm|Shuffle|(Int|Uint|Float)\d*N?)\(|(NewPCG|[sS]eed).*time\.Now).*$`)
+	for path, text := range filesNamed(t, "_test.go") {
+		if strings.HasSuffix(path, "bench_test.go") {
+			continue
+		}
+		for _, line := range unseeded.FindAllString(benchmark.ReplaceAllString(text, ""), -1) {
+			if !strings.Contains(line, "// unseeded: ") {
+				t.Errorf("%s: use testaid.NewRandom, or end this line with \"// unseeded: \" and the reason:\n%s", path, line)
+			}
+		}
+	}
+}

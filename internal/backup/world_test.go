@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -31,7 +30,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
 	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
-	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
@@ -85,9 +83,6 @@ func newWorld(t *testing.T, datastore string, continuous bool) *world {
 	w := &world{
 		T: t, random: testaid.NewRandom(t), dir: testaid.ShortDir(t), datastore: datastore,
 		crowded: map[string]bool{}, continuous: continuous,
-	}
-	if !tier.Exhaustive() { // the gate judges a change, so it always plays the same sequences
-		w.random = rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(t.Name()))), 0))
 	}
 	switch datastore {
 	case "postgres":

@@ -28,7 +28,7 @@ const (
 	childVariable = "KEELSON_SIMULATION_DIR"
 )
 
-// TestSimulation plays a number of incidents that depends on the tier. It judges a change, so it always has the same seeds.
+// TestSimulation plays a number of incidents that depends on the tier.
 func TestSimulation(t *testing.T) {
 	text := os.Getenv("KEELSON_PLAN")
 	if dir := os.Getenv(childVariable); dir != "" {
@@ -44,26 +44,25 @@ func TestSimulation(t *testing.T) {
 	}
 	switch {
 	case !tier.Runs("gate") || tier.Racing():
-		explore(t, 1, 20)
+		explore(t, 20)
 	case !tier.Runs("full"):
-		explore(t, 1, 150)
+		explore(t, 150)
 	default:
-		explore(t, 1, 300)
+		explore(t, 300)
 	}
 }
 
 func TestSimulationForAnHour(t *testing.T) {
 	tier.Scheduled(t, "simulation")
-	explore(t, uint64(time.Now().Unix()), 6000)
-}
-
-func variable(name string, otherwise uint64) uint64 {
-	return must(strconv.ParseUint(cmp.Or(os.Getenv(name), strconv.FormatUint(otherwise, 10)), 10, 64))
+	explore(t, 6000)
 }
 
 // explore plays plans on two cores until one fails in a new way.
-func explore(t *testing.T, seed, count uint64) {
-	seed, count = variable("KEELSON_SEED", seed), variable("KEELSON_INCIDENTS", count)
+func explore(t *testing.T, count uint64) {
+	seed := testaid.Seed(t, 1)
+	if text := os.Getenv("KEELSON_INCIDENTS"); text != "" {
+		count = must(strconv.ParseUint(text, 10, 64))
+	}
 	var mu sync.Mutex
 	var begun, played uint64
 	var cpu time.Duration

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster/roster"
 	"github.com/keelson-io/keelson/internal/cluster/witness"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // A scenario begins with a healthy cluster in which a leads and b follows, while clients write and
@@ -146,14 +146,13 @@ var scenarios = []scenario{
 
 // TestWitnessRules plays each scenario with all rules, and without the one that it is about.
 func TestWitnessRules(t *testing.T) {
-	seed := envNumber(t, "KEELSON_SEED", 1)
 	for i, s := range scenarios {
 		if i%Sparse != 0 {
 			continue
 		}
 		t.Run(fmt.Sprint(s.rule, " ", s.name), func(t *testing.T) {
 			play := func(omit int) string {
-				w, failure := runWorld(t, seed, os.Getenv("KEELSON_SEED") != "", func(w *world) { w.play(s, omit) })
+				w, failure := runWorld(t, 1, testaid.Replays(), func(w *world) { w.play(s, omit) })
 				t.Logf("without rule %d: %v\n%s", omit, failure, strings.Join(w.trace, "\n"))
 				return fmt.Sprint(failure)
 			}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/base/durable"
 	"github.com/keelson-io/keelson/internal/base/jobs"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // The simulation runs real nodes, with their WAL and their database, on a simulated clock
@@ -59,8 +60,8 @@ var simRegressions = []uint64{
 // TestSimulation runs KEELSON_SEEDS seeds, from KEELSON_SEED on. Without either variable it
 // also runs simRegressions, unless Sparse reduces the seeds. A single seed prints its trace.
 func TestSimulation(t *testing.T) {
-	first, count := envNumber(t, "KEELSON_SEED", 1), uint64(simSeeds/Sparse)
-	if os.Getenv("KEELSON_SEED") != "" {
+	first, count := testaid.Seed(t, 1), uint64(simSeeds/Sparse)
+	if testaid.Replays() {
 		count = 1
 	}
 	count = envNumber(t, "KEELSON_SEEDS", count)
@@ -84,7 +85,7 @@ func TestSimulation(t *testing.T) {
 		})
 	}
 	t.Log(seen)
-	if count < simSeeds {
+	if count < simSeeds || testaid.Explores() { // only the fixed seeds are known to reach every milestone
 		return
 	}
 	for _, what := range simMilestones {

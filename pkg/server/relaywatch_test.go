@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -156,13 +155,14 @@ func TestRelayedWatchHasEachEventOnce(t *testing.T) {
 			}
 		}
 	})
+	random := testaid.NewRandom(t)
 	for range 100 {
-		r.route.Set(relay.State{Relays: rand.N(3) > 0}, r.leader.conn)
+		r.route.Set(relay.State{Relays: random.IntN(3) > 0}, r.leader.conn)
 		var revisions []int64
-		for range 1 + rand.N(5) {
+		for range 1 + random.IntN(5) {
 			revisions = append(revisions, r.write(t, "a"))
 		}
-		if !r.route.Relays() || rand.N(2) == 0 {
+		if !r.route.Relays() || random.IntN(2) == 0 {
 			applies <- struct{}{}
 		}
 		expectEvents(t, stream, revisions...)

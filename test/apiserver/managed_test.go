@@ -111,8 +111,9 @@ func TestSlowCommitsKeepLeadership(t *testing.T) {
 
 // writeOccasionally stands for the kubelets and controllers of a server's kube-apiserver.
 func writeOccasionally(ctx context.Context, t *testing.T, server *harness.Server) {
-	for ; ctx.Err() == nil; time.Sleep(rand.N(time.Second)) {
-		put := fmt.Sprintf(`{"key": "%016x"}`, rand.Uint64()) // hexadecimal digits are valid base64
+	for ; ctx.Err() == nil; time.Sleep(rand.N(time.Second)) { // unseeded: it keeps the servers out of step
+		key := rand.Uint64()                        // unseeded: it only has to be new
+		put := fmt.Sprintf(`{"key": "%016x"}`, key) // hexadecimal digits are valid base64
 		status, body, err := server.Do(ctx, http.MethodPost, "/v3/kv/put", put)
 		timedOut := status == http.StatusServiceUnavailable // it has no deadline, so the server's own limit applies
 		if status != http.StatusOK && !timedOut && ctx.Err() == nil {

@@ -3,19 +3,18 @@ package controlplanes
 import (
 	"bufio"
 	"flag"
-	"math/rand/v2"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
 var (
-	seed     = flag.Uint64("seed", 0, "chooses the faults; 0 is random")
 	only     = flag.String("steps", "", "a regular expression that selects the steps at which TestKills strikes")
 	patience = flag.Duration("patience", 45*time.Second, "the --timeout of a migration that is bound to fail")
 )
@@ -33,13 +32,9 @@ type strike struct {
 
 // TestKills kills a command or a node at each step, and then only follows keelson status.
 func TestKills(t *testing.T) {
-	tier.Scheduled(t, "controlplanes")
+	tier.Scheduled(t, "controlplanes-kills")
 	onLayouts(t, func(t *testing.T, r *rig) {
-		if *seed == 0 {
-			*seed = rand.Uint64()
-		}
-		t.Logf("-seed=%d", *seed)
-		random, l, on := rand.New(rand.NewPCG(*seed, 0)), r.startLoad(), "etcd"
+		random, l, on := testaid.NewRandom(t), r.startLoad(), "etcd"
 		for _, way := range [][]string{
 			{"etcd", "keelson", "wait", "block", "stop", "import", "add", "agree", "start"},
 			{"keelson", "etcd", "wait", "block", "stop", "export", "agree", "disable", "start"},

@@ -23,7 +23,7 @@ import (
 // that starts then, has exactly the keys, leases and history that follow from the appends which have survived.
 func TestRandomPromotions(t *testing.T) {
 	tier.Scheduled(t, "promotions")
-	testPromotions(t, faults.Number(t, "KEELSON_SEED", uint64(time.Now().UnixNano())), faults.Number(t, "KEELSON_CRASH_ROUNDS", 60))
+	testPromotions(t, testaid.Seed(t, 1), faults.Number(t, "KEELSON_CRASH_ROUNDS", 60))
 }
 
 // TestFewPromotions is a short run of TestRandomPromotions with a fixed seed.

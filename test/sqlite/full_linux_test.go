@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
@@ -50,10 +51,12 @@ const writerCount = 16
 func (w *writers) untilFull() {
 	w.t.Helper()
 	var wait sync.WaitGroup
+	random := testaid.NewRandom(w.t)
 	for range writerCount {
+		random := testaid.Seeded(random.Uint64())
 		wait.Go(func() {
 			for {
-				err := w.put(1 << (8 + rand.IntN(10)))
+				err := w.put(1 << (8 + random.IntN(10)))
 				if errors.Is(err, rpctypes.ErrNoSpace) {
 					return
 				}

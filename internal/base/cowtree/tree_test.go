@@ -219,7 +219,7 @@ func FuzzKeys(f *testing.F) {
 
 func benchTree(n int) tree {
 	tr := tree{}.Edit()
-	for _, i := range rand.Perm(n) {
+	for _, i := range rand.New(rand.NewPCG(1, 0)).Perm(n) {
 		tr.Set(item{key: objectKey(i), count: 1})
 	}
 	return tr

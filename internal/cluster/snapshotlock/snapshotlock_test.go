@@ -11,11 +11,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 const limit = time.Hour
 
 type node struct {
+	latency func() time.Duration
 	Taker
 	down, frozen atomic.Bool
 }
@@ -23,9 +26,15 @@ type node struct {
 // cluster has the node with ID i+1 at i.
 type cluster []*node
 
-func newCluster(size int) (c cluster) {
+func newCluster(random *rand.Rand, size int) (c cluster) {
+	var mu sync.Mutex
+	latency := func() time.Duration {
+		mu.Lock()
+		defer mu.Unlock()
+		return time.Duration(random.Int64N(int64(20 * time.Millisecond)))
+	}
 	for range size {
-		c = append(c, new(node))
+		c = append(c, &node{latency: latency})
 	}
 	return c
 }
@@ -38,8 +47,8 @@ func (n *node) ask(ctx context.Context) (State, error) {
 		<-ctx.Done()
 		return State{}, ctx.Err()
 	}
-	time.Sleep(rand.N(20 * time.Millisecond))
-	defer time.Sleep(rand.N(20 * time.Millisecond))
+	time.Sleep(n.latency())
+	defer time.Sleep(n.latency())
 	return n.State(), nil
 }
 
@@ -64,9 +73,10 @@ func TestOneAtATime(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 4, 5} {
 		for name, fault := range faults {
 			t.Run(fmt.Sprintf("%d and one %s", size, name), func(t *testing.T) {
+				random := testaid.NewRandom(t)
 				for range 10 {
 					synctest.Test(t, func(t *testing.T) {
-						c := newCluster(size + 1)
+						c := newCluster(random, size+1)
 						fault(c[size])
 						testRounds(t, c, size)
 					})
@@ -131,7 +141,7 @@ func TestHolder(t *testing.T) {
 		}, time.Minute},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			nodes := newCluster(2)
+			nodes := newCluster(testaid.NewRandom(t), 2)
 			release, err := nodes.take(t.Context(), 0)
 			if err != nil {
 				t.Fatal(err)
@@ -156,7 +166,7 @@ func TestHolder(t *testing.T) {
 
 func TestCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(2)
+		c := newCluster(testaid.NewRandom(t), 2)
 		if _, err := c.take(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}

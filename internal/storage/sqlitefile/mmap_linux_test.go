@@ -2,11 +2,12 @@ package sqlitefile
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // TestMappedMemory: by the kernel's own count, reads all over a file map no more than the limit.
@@ -33,7 +34,7 @@ func TestMappedMemory(t *testing.T) {
 	if got := resident(t, file); got != 0 {
 		t.Errorf("%d bytes are mapped although reads miss the page cache", got)
 	}
-	for _, page := range rand.Perm(size / PageSize) {
+	for _, page := range testaid.NewRandom(t).Perm(size / PageSize) {
 		m.page(int64(page))
 	}
 	if got := resident(t, file); got == 0 || got > size/3 {

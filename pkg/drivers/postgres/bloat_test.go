@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
@@ -50,13 +49,14 @@ func TestBloat(t *testing.T) {
 	start := time.Now()
 	compactAt, measureAt := start.Add(bloatCompact), start.Add(length/10)
 	var middle, last bloat
+	random := testaid.NewRandom(t)
 	for time.Since(start) < length {
 		<-tick.C
-		key := rand.IntN(bloatKeys)
+		key := random.IntN(bloatKeys)
 		b := sharedtest.Put(head, fmt.Sprintf("/registry/leases/%06d", key))
 		b.Records[0].Value = make([]byte, bloatValue)
 		for i := range b.Records[0].Value {
-			b.Records[0].Value[i] = byte(rand.Uint32()) // random bytes cannot be compressed
+			b.Records[0].Value[i] = byte(random.Uint32()) // random bytes cannot be compressed
 		}
 		if err := log.Append(context.Background(), &b); err != nil {
 			t.Fatal(err)

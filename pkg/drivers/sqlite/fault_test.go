@@ -10,11 +10,9 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
@@ -28,7 +26,7 @@ import (
 
 // The tests in this file run a script on a disk that fails, or loses power, at each
 // operation of SQLite in turn. KEELSON_TIER=soak runs all cases. Otherwise a sample is
-// run, which depends on KEELSON_FAULT_SEED or the time.
+// run, which follows from the seed.
 
 // step is one call of the script.
 type step struct {
@@ -207,23 +205,13 @@ var errNotReached = errors.New("the fault has not happened")
 // errWrong: something happened that must never happen, whatever the disk does.
 var errWrong = errors.New("wrong")
 
-// forEach runs fn for 0 … n-1, or for a sample that takes a few seconds, on all cores.
+// forEach runs fn for 0 … n-1, or for a sample, on all cores.
 func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand) error) {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	if env := os.Getenv("KEELSON_FAULT_SEED"); env != "" {
-		var err error
-		if seed, err = strconv.ParseUint(env, 10, 64); err != nil {
-			t.Fatalf("KEELSON_FAULT_SEED=%q: it is a number", env)
-		}
-	}
-	order := rand.New(rand.NewPCG(seed, 0)).Perm(n)
-	end := time.Now().Add(3 * time.Second)
-	if tier.Runs("soak") {
-		end = end.Add(time.Hour)
-	}
-	if !tier.Exhaustive() {
-		order = order[:min(n, 5)]
+	seed := testaid.Seed(t, 1)
+	order := testaid.Seeded(seed).Perm(n)
+	if !tier.Runs("soak") {
+		order = order[:min(n, tier.Cases(50, 5))]
 	}
 	var workers sync.WaitGroup
 	var mu sync.Mutex
@@ -233,7 +221,7 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 			for {
 				mu.Lock()
 				i := done
-				if i == len(order) || time.Now().After(end) || failures == 10 {
+				if i == len(order) || failures == 10 {
 					mu.Unlock()
 					return
 				}
@@ -246,7 +234,7 @@ func forEach(t *testing.T, n int, fn func(t *testing.T, i int, random *rand.Rand
 					missed++
 				case err != nil:
 					failures++
-					t.Errorf("case %d (KEELSON_FAULT_SEED=%d): %v", order[i], seed, err)
+					t.Errorf("case %d: %v", order[i], err)
 				}
 				mu.Unlock()
 			}

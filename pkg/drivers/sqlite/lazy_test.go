@@ -71,7 +71,8 @@ func startLazy(t *testing.T) *lazyServer {
 }
 
 func (s *lazyServer) put(ctx context.Context, prefix string, size int) error {
-	resp, err := s.Put(ctx, &pb.PutRequest{Key: fmt.Append(nil, prefix, rand.Int64()), Value: []byte(strings.Repeat("v", size))})
+	key := fmt.Append(nil, prefix, rand.Int64()) // unseeded: it only has to be new
+	resp, err := s.Put(ctx, &pb.PutRequest{Key: key, Value: []byte(strings.Repeat("v", size))})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.acked.seen, _ = s.Revision(); err == nil && prefix == ordinaryPrefix {

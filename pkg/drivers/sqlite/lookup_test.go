@@ -3,12 +3,12 @@ package sqlite
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
@@ -72,7 +72,9 @@ func TestPages(t *testing.T) {
 
 	done := make(chan struct{})
 	var readers sync.WaitGroup
+	random := testaid.NewRandom(t)
 	for range 2 {
+		random := testaid.Seeded(random.Uint64())
 		readers.Go(func() {
 			for {
 				select {
@@ -82,7 +84,7 @@ func TestPages(t *testing.T) {
 				}
 				seqs := make([]int64, 40)
 				for i := range seqs {
-					seqs[i] = 1 + rand.Int64N(batches/2*each)
+					seqs[i] = 1 + random.Int64N(batches/2*each)
 				}
 				slices.Sort(seqs)
 				found(seqs...)
@@ -94,7 +96,7 @@ func TestPages(t *testing.T) {
 		l.writerDo(t, func() { l.head.compaction = l.head.seq }) // as if the newest record were a compaction
 		var gone []int64
 		for range 40 {
-			gone = append(gone, 1+rand.Int64N(batches/2*each))
+			gone = append(gone, 1+random.Int64N(batches/2*each))
 		}
 		if err := l.Compact(t.Context(), gone); err != nil {
 			t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -329,11 +328,12 @@ func generate(b *testing.B, name string, hours int) (writes []audit.Write) {
 		out = packer
 	}
 	steps, size := 7200*hours, 0
+	random, others := testaid.NewRandom(b), []string{"cy get", "cy update resource=leases"}
 	for step := range steps {
 		common := fmt.Sprintf(" name=%d at=%ds", step%500, step/2)
 		writes = append(writes, write("edited"+common))
-		for next := "al patch"; next == "al patch" || size < 1<<30/steps*step; next = []string{"cy get", "cy update resource=leases"}[rand.IntN(2)] {
-			n, _ := io.WriteString(out, line(fmt.Sprint(next, common, " ", rand.Uint64())))
+		for next := "al patch"; next == "al patch" || size < 1<<30/steps*step; next = others[random.IntN(2)] {
+			n, _ := io.WriteString(out, line(fmt.Sprint(next, common, " ", random.Uint64())))
 			size += n
 		}
 	}
