@@ -79,30 +79,24 @@ release: image $(NFPM) $(CYCLONEDX) ## build archives, packages, the image and c
 	cp $(KINE_IMAGE) bin/release/keelson-image-kine.tar
 	$(CHECKSUMS)
 
-.PHONY: packages
+.PHONY: packages nfpm
+nfpm: $(NFPM)
 packages: $(NFPM) ## build the archive and the packages for this machine, into bin/release
 	$(RELEASE) $$(go env GOOS)/$$(go env GOARCH)
 	$(CHECKSUMS)
 
 # -short makes rapid try fewer random cases. Tests wait much of the time, so it takes many packages to keep two cores busy;
 # fewer run at once when they start database servers. GOGC speeds up the linker, but would turn off the server's own policy.
-#
-# Only the quick tier uses Go's test cache, because the others depend on database servers. The cache tracks the code, and the files
-# that a test opens itself, such as transcripts and pages. It cannot see what a child process reads, so the checksum of all other
-# fixtures goes into its key, as the name of a test that does not exist.
-FIXTURES = $(shell find internal pkg packaging -type f ! -name '*.go' ! -name '*.md' ! -name '*.txt' -exec cksum {} + | sort | cksum)
-CACHED_GOTEST = $(subst -count=1,-skip Fixtures$(firstword $(FIXTURES)),$(GOTEST))
-
 .PHONY: test
 test: export KEELSON_TIER ?= quick
-test: ## run the quick tests, which need only Go, and skip unchanged packages; KEELSON_TIER=gate or full runs more, and skips none
-	$(if $(filter quick,$(KEELSON_TIER)),$(CACHED_GOTEST) -p 6,$(GOTEST) -p 3) -toolexec 'env GOGC=300' \
+test: ## run the quick tests, which need only Go, and skip unchanged packages; KEELSON_TIER=gate or full runs more
+	$(CACHED_GOTEST) -p $(if $(filter quick,$(KEELSON_TIER)),6,3) -toolexec 'env GOGC=300' \
 		$(if $(filter quick gate,$(KEELSON_TIER)),-short) ./...
 
 .PHONY: race race-databases
 race: export KEELSON_TIER ?= full
 race: ## run all tests of this module with the race detector
-	go test $(TEST_FLAGS) -p 2 -short -trimpath -race $(RACE_FLAGS) ./...
+	.ci/gotest $(TEST_FLAGS) -count=1 -p 2 -short -trimpath -race $(RACE_FLAGS) ./...
 
 race-databases: race
 
@@ -192,7 +186,7 @@ site: $(KEELSON_MDBOOK) $(KEELSON_MERMAID) ## build the manual's website into bi
 	$(AS_BUILT) go run ./internal/site -docs $(SITE_FROM) -also '$(SITE_ALSO)' -out $(SITE_TO) -repository https://$(MODULE) \
 		-mdbook $(abspath $(KEELSON_MDBOOK)) -mermaid $(KEELSON_MERMAID)
 
-test-site:
+test-site: $(KEELSON_MDBOOK) $(KEELSON_MERMAID)
 	cd test && $(GOTEST) ./site
 
 $(KEELSON_CACHE)/mdbook-%/bin/mdbook:

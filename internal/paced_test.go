@@ -54,7 +54,7 @@ var unpaced = map[string][]string{
 // TestLargeFilesArePaced: a large file that is written at full speed stalls every commit on its disk.
 func TestLargeFilesArePaced(t *testing.T) {
 	product := regexp.MustCompile(`^(pkg|internal)/`)
-	exempt := regexp.MustCompile(`_test\.go$|test/|/(testaid|faultvfs|demo|generate|site)/`)
+	exempt := regexp.MustCompile(`_test\.go$|test/|/(ci|testaid|faultvfs|demo|generate|site)/`)
 	opens := regexp.MustCompile(`\bos\.(Create|CreateTemp|CopyFS)\(|\b((os|root|to)\.OpenFile|WriteFile)\(|` +
 		`savefile\.Write\(|([aA]side(\{.*\})?|[tT]empDir)\.File\(`)
 	name := regexp.MustCompile(`^(?:\([^)]*\) )?(\w+)`)

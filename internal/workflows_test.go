@@ -28,31 +28,38 @@ func workflow(t *testing.T, name string) map[string]workflowJob {
 	return file.Jobs
 }
 
-// listedJobs returns one of the lists in .ci/run.
-func listedJobs(t *testing.T, list string) []string {
-	jobs := regexp.MustCompile(`(?m)^` + list + `=\(([^)]+)\)$`).FindStringSubmatch(filesNamed(t, ".ci/run")[".ci/run"])[1]
-	return strings.Fields(strings.ReplaceAll(jobs, `"${gate[@]}"`, ""))
+// listedParts returns the job of each part in .ci/jobs.
+func listedParts(t *testing.T) map[string]string {
+	jobs := map[string]string{}
+	for _, row := range regexp.MustCompile(`(?m)^(\w+) +(\S+) +(\d+)$`).FindAllStringSubmatch(filesNamed(t, ".ci/jobs")[".ci/jobs"], -1) {
+		if minutes, _ := strconv.Atoi(row[3]); minutes > 60 {
+			t.Errorf("the part %s takes more than an hour: split it", row[2])
+		}
+		jobs[row[2]] = row[1]
+	}
+	return jobs
 }
 
 func TestWorkflowsRunAllJobs(t *testing.T) {
-	for list, name := range map[string]string{"gate": "test", "full": "test", "scheduled": "scheduled"} {
-		runs := workflow(t, name)["test"].With.Jobs
-		for _, job := range listedJobs(t, list) {
-			if !strings.Contains(runs, strconv.Quote(job)) {
-				t.Errorf("the workflow %s does not run the job %s", name, job)
-			}
+	eachChange, nightly := workflow(t, "test")["test"].With.Jobs, workflow(t, "scheduled")["test"].With.Jobs
+	for part, job := range listedParts(t) {
+		if job == "full" && !strings.Contains(eachChange, strconv.Quote(part)) {
+			t.Errorf("the workflow test does not run the part %s", part)
+		}
+		if !strings.Contains(nightly, strconv.Quote(job)) {
+			t.Errorf("the workflow scheduled does not run the job %s", job)
 		}
 	}
 }
 
-// TestEveryMarkHasJob leaves out soak, whose tests take hours and run by hand.
-func TestEveryMarkHasJob(t *testing.T) {
-	jobs := append(listedJobs(t, "scheduled"), "soak")
-	mark := regexp.MustCompile(`tier\.Scheduled\(\w+, "(\w+)"`)
+// TestEveryMarkHasPart leaves out soak, whose tests take hours and run by hand.
+func TestEveryMarkHasPart(t *testing.T) {
+	parts := listedParts(t)
+	mark := regexp.MustCompile(`tier\.(?:Scheduled\(\w+, |Runs\()"([^"]+)"`)
 	for path, text := range filesNamed(t, "_test.go") {
 		for _, match := range mark.FindAllStringSubmatch(text, -1) {
-			if !slices.Contains(jobs, match[1]) {
-				t.Errorf("%s: .ci/run has no job %s", path, match[1])
+			if parts[match[1]] == "" && !slices.Contains([]string{"gate", "full", "soak"}, match[1]) {
+				t.Errorf("%s: .ci/jobs has no part %s", path, match[1])
 			}
 		}
 	}
@@ -71,10 +78,8 @@ func TestJobsOutlastTheirTests(t *testing.T) {
 
 func TestPublishingComesLast(t *testing.T) {
 	jobs := workflow(t, "release")
-	for _, name := range []string{"test", "scheduled"} {
-		if jobs[name].Uses != "./.github/workflows/"+name+".yaml" {
-			t.Errorf("a release does not run the workflow %s", name)
-		}
+	if jobs["test"].Uses != "./.github/workflows/test.yaml" {
+		t.Error("a release does not run the workflow test")
 	}
 	for name := range jobs {
 		if name != "publish" && !slices.Contains(jobs["publish"].Needs, name) {

@@ -22,26 +22,42 @@ RELEASED = $(shell sed -n -E 's/^const released = "(.*)"$$/\1/p' harness/tools.g
 
 PLAIN := cluster contract docs gateway hostile monitoring postgres restore snapshot sqlite transfer
 MODULES := api dashboard harness
-JOBS := argocd browser controllers controlplanes failovers flux galera gray helm image k0s kine managed minio node packages patroni \
-	promotions servers simulation upstream
-.PHONY: $(PLAIN) $(MODULES) $(JOBS) all suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
+# The parts of the scheduled jobs, except those that run the suite apiserver again.
+SCHEDULED := $(filter-out kubernetes%,$(shell awk '/^[a-z]/ && $$1 != "full" { print $$2 }' ../.ci/jobs))
+.PHONY: $(PLAIN) $(MODULES) $(SCHEDULED) suites list tools etcdctl differential crash deb object bench apiserver storage upgrade \
 	databases exhaustive on-postgres on-mysql in-cluster
 
-$(JOBS): export KEELSON_TIER = $@
+$(SCHEDULED): export KEELSON_TIER = $@
+
+# Tests have no network, so these targets build or download what they use.
+KUBE := kube-apiserver kube-controller-manager kubeadm kubectl
+.PHONY: etcd-programs kube-programs kine-programs
+etcd-programs:
+	$(call prebuild,etcd etcdctl etcdutl $(or $(PREVIOUS),$(KEELSON_PREVIOUS_COMMIT),$(RELEASED)))
+kube-programs: etcd-programs
+	$(call prebuild,$(KUBE))
+kine-programs: etcd-programs
+	$(call prebuild,kine)
+
+$(PLAIN) $(MODULES) $(SCHEDULED) suites etcdctl differential crash upgrade storage: | etcd-programs
+apiserver harness argocd browser controllers controlplanes controlplanes-kills controlplanes-year failovers flux gray helm kine \
+	managed noise patroni: | kube-programs
+docs kine suites transfer: | kine-programs
+ifneq ($(KEELSON_TIER),gate)
+docs suites: | kube-programs
+endif
 
 help: list
 list:
 	@echo "Suites (see README.md):" $(sort $(PLAIN) $(MODULES) apiserver crash differential etcdctl) | fold -s -w 100
-	@echo "Scheduled suites:" $(JOBS) conformance storage
+	@echo "Scheduled suites:" $(SCHEDULED) storage
 	@echo "Other targets:"
 
-all: harness suites hostile apiserver upstream storage kine image packages managed ## run suites, apiserver, and the scheduled suites that need no further servers
-
-suites: ## run all suites of this module except hostile and site, which have their own jobs
-	$(call prebuild,$(RELEASED))
+suites: ## run all suites of this module except hostile and site, which have their own parts
+	$(if $(filter gate,$(KEELSON_TIER)),,$(MAKE) -C .. nfpm)
 	$(GOTEST) -p 2 $$(go list ./... | grep -v -e /hostile$$ -e /site$$)
 
-tools: ## build etcd, kine and the programs of Kubernetes into the cache; tests also do that on demand
+tools: ## build etcd, kine and the programs of Kubernetes into the cache
 	$(call prebuild)
 
 $(PLAIN):
@@ -51,11 +67,15 @@ $(MODULES):
 	cd $@ && $(GOTEST) ./...
 
 upstream:
+	cd tools/upstream && go mod download
 	$(GOTEST) -v ./upstream
 	$(GOTEST) $(call marked,$@) ./postgres
 
-controlplanes image packages:
-	$(GOTEST) -timeout 3h -v ./$@
+image packages:
+	$(ONLINE_GOTEST) -timeout 3h -v ./$@
+
+controlplanes controlplanes-kills controlplanes-year:
+	$(GOTEST) -timeout 3h $(call marked,$@) ./controlplanes
 
 etcdctl:
 	$(GOTEST) $(if $(filter cluster,$(KEELSON_TEST_DATASTORE)),-skip 'Mirror|Check|Interactive') ./etcdctl
@@ -70,18 +90,18 @@ crash:
 apiserver: export KEELSON_TEST_BACKEND ?= keelson
 apiserver:
 ifeq ($(KEELSON_TEST_DATASTORE)$(filter gate,$(KEELSON_TIER)),)
-	$(call prebuild,kube-apiserver kube-controller-manager kubeadm kubectl kine)
+	$(call prebuild,kine)
 endif
 	cd apiserver && $(GOTEST) -parallel 3 $(if $(KEELSON_TEST_DATASTORE),-run TestAPIServer) ./...
 
 deb: ## build the deb and the archive, unpack them, and run their program
-	$(GOTEST) ./packages
+	$(ONLINE_GOTEST) ./packages
 
 object: ## compare the output for all kinds of Kubernetes objects with kubectl's own code
 	cd ../internal/kube/object/generate && $(GOTEST) .
 
 bench: ## test the code of the benchmarks
-	cd ../bench && $(GOTEST) ./...
+	cd ../bench && $(CACHED_GOTEST) ./...
 
 databases: ## run the full tier of the root module, with PostgreSQL and MariaDB
 	$(MAKE) -C .. test KEELSON_TIER=full
@@ -107,15 +127,20 @@ in-cluster: ## run SUITES with keelson in a cluster of three
 	KEELSON_TEST_DATASTORE=cluster $(MAKE) $(SUITES) SEQUENCES=40
 
 storage:
+	cd tools/kubernetes-1.38 && GOTOOLCHAIN=auto go mod download
 	KEELSON_TIER=kubernetes $(GOTEST) -v ./upstream
 
 kine:
+	$(call prebuild,kine-0.17 kine-oldest etcd-3.5)
 	$(GOTEST) -v ./transfer
-	cd embedding && go test $(TEST_FLAGS) . # kine needs cgo
+	cd embedding && $(ROOT)/.ci/gotest $(TEST_FLAGS) -count=1 . # kine needs cgo
 
 # KEELSON_K0S names a directory with the program k0s, and any programs that it does not embed.
 k0s:
 	@[ -x "$(KEELSON_K0S)/k0s" ] || { echo "k0s is missing: set KEELSON_K0S to the absolute path of its directory" >&2; exit 1; }
+	$(ONLINE_GOTEST) $(call marked,$@) ./packages
+
+apk:
 	$(GOTEST) $(call marked,$@) ./packages
 
 galera:
@@ -181,12 +206,10 @@ helm: $(KEELSON_HELM) $(KEELSON_MINIO)
 ARGOCD_VERSION = 3.4.3
 KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
 
-# Argo CD serves its metrics on all addresses, so the tests get a network of their own, where nothing can be downloaded.
+# Argo CD serves its metrics on all addresses, so the tests need their own network, which takes root.
 argocd: $(KEELSON_ARGOCD_BIN)
-	$(MAKE) -C .. build
-	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
-	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_ARGOCD_BIN=$< $(GOTEST) $(call marked,$@) \
-		-exec $(ROOT)/.ci/isolated .
+	$(ROOT)/.ci/isolated true
+	cd apiserver && KEELSON_ARGOCD_BIN=$< $(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/argocd-%/bin:
 	$(call conda,$(KEELSON_CACHE)/argocd-$*,argocd-cli=$* redis-server openssh,KEELSON_ARGOCD_BIN)
@@ -194,12 +217,9 @@ $(KEELSON_CACHE)/argocd-%/bin:
 CONTROLLERS_VERSION = $(shell sed -n -E 's,.*/(cert-manager|Reloader) (v[^ ]+).*,\2,p' tools/controllers/go.mod | paste -s -d - -)
 KEELSON_CONTROLLERS_BIN ?= $(KEELSON_CACHE)/controllers-$(CONTROLLERS_VERSION)/bin
 
-# Reloader listens on all addresses, so these tests also get their own network. RUN selects incidents.
+# Reloader listens on all addresses, so these tests also need root. RUN selects incidents.
 controllers: $(KEELSON_CONTROLLERS_BIN)
-	$(if $(KEELSON_BINARY),,$(MAKE) -C .. build)
-	$(call prebuild,etcdctl kube-apiserver kube-controller-manager kubectl)
-	cd apiserver && KEELSON_BINARY=$(call path,$(or $(KEELSON_BINARY),bin/keelson)) KEELSON_CONTROLLERS_BIN=$< $(GOTEST) \
-		$(call marked,$@) $(if $(RUN),-run 'TestUndoControllers/$(RUN)') -exec $(ROOT)/.ci/isolated .
+	cd apiserver && KEELSON_CONTROLLERS_BIN=$< $(GOTEST) $(call marked,$@) $(if $(RUN),-run 'TestUndoControllers/$(RUN)') .
 
 # The directory has cert-manager, its definitions, and Reloader.
 $(KEELSON_CACHE)/controllers-%/bin:
@@ -212,10 +232,8 @@ FLUX_VERSION = $(shell awk '$$1 ~ /^github.com.fluxcd.kustomize-controller$$/ &&
 KEELSON_FLUX_BIN ?= $(KEELSON_CACHE)/flux-$(FLUX_VERSION)/bin
 
 flux: $(KEELSON_FLUX_BIN) $(KEELSON_CONTROLLERS_BIN)
-	$(MAKE) -C .. build
-	$(call prebuild,kube-apiserver kube-controller-manager kubectl)
-	cd apiserver && KEELSON_BINARY=$(ROOT)/bin/keelson KEELSON_FLUX_BIN=$< KEELSON_CONTROLLERS_BIN=$(KEELSON_CONTROLLERS_BIN) \
-		$(GOTEST) $(call marked,$@) .
+	cd tools/flux && go mod download
+	cd apiserver && KEELSON_FLUX_BIN=$< KEELSON_CONTROLLERS_BIN=$(KEELSON_CONTROLLERS_BIN) $(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/flux-%/bin:
 	$(call compile,flux)
@@ -234,9 +252,10 @@ NODE_KUBERNETES_VERSION = 1.34.3
 KEELSON_NODE_BIN ?= $(KEELSON_CACHE)/kubernetes-node-$(NODE_KUBERNETES_VERSION)/bin
 
 # RUN selects tests. KEELSON_DEB names a package to test instead of a new one.
-node: $(call path,$(KEELSON_NODE_BIN))
+node node-migrate: $(call path,$(KEELSON_NODE_BIN))
 	$(if $(KEELSON_DEB),,$(MAKE) -C .. packages)
-	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< $(GOTEST) -timeout 3h -v -run '$(RUN)' ./node
+	KEELSON_DEB=$$(ls $(call path,$(or $(KEELSON_DEB),bin/release/*_amd64.deb))) KEELSON_NODE_BIN=$< \
+		$(ONLINE_GOTEST) -timeout 3h $(call marked,$@) $(if $(RUN),-run '$(RUN)') ./node
 
 $(KEELSON_CACHE)/kubernetes-node-%/bin:
 	$(call conda,$(KEELSON_CACHE)/kubernetes-node-$*,kubernetes-server=$* kubernetes-client=$*,KEELSON_NODE_BIN)
@@ -245,21 +264,23 @@ COREDNS_VERSION = 1.8.4
 KEELSON_COREDNS ?= $(KEELSON_CACHE)/coredns-$(COREDNS_VERSION)/bin/coredns
 
 # RUN selects setups, and FOCUS selects Kubernetes' tests. With CLIENTS=3, kube-apiserver also uses the node that is killed.
-.PHONY: conformance
 conformance: export KEELSON_TEST_BACKEND ?= keelson
 conformance: $(call path,$(KEELSON_COREDNS))
-	$(call prebuild,e2e.test ginkgo agnhost nonewprivs sample-apiserver)
-	KEELSON_TIER=conformance COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)' $(CLIENTS:%=-clients %)
+	cd tools/kubernetes-1.34 && go mod download
+	export KEELSON_TEST_KUBERNETES=1.34; $(call prebuild,$(KUBE) e2e.test ginkgo agnhost nonewprivs sample-apiserver)
+	COREDNS=$< $(GOTEST) -parallel 6 -timeout 3h -v -run '$(RUN)' ./conformance -focus '$(FOCUS)' $(CLIENTS:%=-clients %)
 
 $(KEELSON_CACHE)/coredns-%/bin/coredns:
 	$(call conda,$(KEELSON_CACHE)/coredns-$*,coredns=$*,KEELSON_COREDNS)
 
-.PHONY: noise
 noise: ## run a noisy control plane on a small disk for KEELSON_SOAK; needs root (half an hour)
-	cd apiserver && KEELSON_TIER=noise $(GOTEST) -timeout 0 -v -run TestNoisyCluster .
+	cd apiserver && $(GOTEST) -timeout 0 -v -run TestNoisyCluster .
 
 SOAK := KEELSON_TIER=soak $(GOTEST) -timeout 5h -v
-.PHONY: $(addprefix soak-,differential transfer crash hostile cluster galera postgres)
+SOAKS := $(addprefix soak-,differential transfer crash hostile cluster galera postgres)
+.PHONY: $(SOAKS)
+$(SOAKS): export KEELSON_SEED ?= new
+$(SOAKS): | kine-programs
 
 soak-differential: SEQUENCES ?= 5000
 soak-differential: differential ## compare thousands of random sequences with etcd (half an hour), or SEQUENCES=…

@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 publishes its release, once all tests have passed on it.
+# A tag such as v0.1.0 publishes its release, if the full run passes on it, and .ci/passed shows that all other jobs have.
 name: release
 on:
   push: {tags: ["v*"]}
@@ -6,8 +6,6 @@ permissions: {contents: read}
 jobs:
   test:
     uses: ./.github/workflows/test.yaml
-  scheduled:
-    uses: ./.github/workflows/scheduled.yaml
   build:
     runs-on: ubuntu-24.04 # 26.04 lacks qemu-user-static
     timeout-minutes: 240
@@ -38,13 +36,15 @@ jobs:
       - run: tar -xzf bin/release/keelson_*_${{ matrix.platform }}.tar.gz -C bin --strip-components=1
       - run: .ci/smoke bin/keelson
   publish:
-    needs: [test, scheduled, build, smoke]
+    needs: [test, build, smoke]
     permissions: {contents: write, packages: write}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0}
+      - uses: actions/setup-go@v6
+        with: {go-version: 1.26.x, check-latest: true}
       - uses: actions/download-artifact@v4
         with: {name: release, path: bin/release}
       - run: .ci/release publish

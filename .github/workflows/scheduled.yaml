@@ -1,15 +1,12 @@
-# The suites that take too long to run for each change.
+# All jobs, with new seeds. The summary of each has its line for .ci/passed.
 name: scheduled
 on:
   schedule: [{cron: "17 3 * * *"}]
   workflow_dispatch:
-  workflow_call:
 permissions: {contents: read}
 jobs:
   test:
     uses: ./.github/workflows/jobs.yaml
     with:
-      jobs: >-
-        ["upstream", "kubernetes", "managed", "galera", "servers", "minio", "helm", "kine", "image", "packages",
-        "k0s", "node", "noise", "patroni", "argocd", "flux", "controllers", "controlplanes", "browser", "gray", "failovers",
-        "simulation", "promotions", "conformance"]
+      jobs: '["full", "compatibility", "datastores", "addons", "installation", "endurance", "nodes", "unpackaged"]'
+      seed: new

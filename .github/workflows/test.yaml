@@ -5,7 +5,7 @@ on:
   workflow_call:
 permissions: {contents: read}
 jobs:
-  test: # the jobs of .ci/run full
+  test: # the parts of the job full
     uses: ./.github/workflows/jobs.yaml
     with:
       jobs: '["unit", "lint", "race", "databases", "suites", "apiserver", "clusters", "long", "hostile", "site"]'

@@ -17,7 +17,7 @@
 // A failure prints the fewest incidents that still fail, with the operator's steps, and a command that plays them again.
 // Goroutines are not scheduled by the seed, so a repeat can take another course. These variables change a run:
 //
-//	KEELSON_SEED=n         the first seed
+//	KEELSON_SEED=n         the first seed, or "new"
 //	KEELSON_INCIDENTS=n    how many incidents to play
 //	KEELSON_PLAN=text      only this plan, in the form that a failure prints
 //	KEELSON_LOGS=dir       where to keep the machines' files and the servers' logs

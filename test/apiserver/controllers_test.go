@@ -81,7 +81,7 @@ func (i incident) startReloader() {
 	addresses, err := net.InterfaceAddrs()
 	testaid.Must(i.t, err)
 	if !slices.ContainsFunc(addresses, func(a net.Addr) bool { return a.String() == "192.0.2.2/24" }) {
-		i.t.Fatal("Reloader listens on all addresses: run make test-controllers, which uses the network of .ci/isolated")
+		i.t.Fatal("Reloader listens on all addresses: run make test-controllers as root, which uses the network of .ci/isolated")
 	}
 	i.startController("Reloader")
 	i.run(`k create ns $NS; k create secret generic login

@@ -237,7 +237,7 @@ func TestPause(t *testing.T) {
 
 // TestByHand keeps the nodes running under load for a person, and then checks the writes.
 func TestByHand(t *testing.T) {
-	tier.Scheduled(t, "controlplanes")
+	tier.Scheduled(t, "soak")
 	if *hold == 0 {
 		t.Skip("needs -hold")
 	}

@@ -37,7 +37,7 @@ func newYear(l *load) *year {
 
 // TestYear migrates a cluster, and then loses every machine in every way. After each step, it has all writes and no problem.
 func TestYear(t *testing.T) {
-	tier.Scheduled(t, "controlplanes")
+	tier.Scheduled(t, "controlplanes-year")
 	onLayouts(t, func(t *testing.T, r *rig) {
 		y := newYear(r.startLoad())
 		y.move("keelson")

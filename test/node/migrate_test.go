@@ -11,7 +11,7 @@ import (
 // TestMigrate moves a cluster from etcd to keelson, upgrades it, and moves it back. A client writes
 // throughout, and a pod keeps running.
 func TestMigrate(t *testing.T) {
-	tier.Scheduled(t, "node")
+	tier.Scheduled(t, "node-migrate")
 	v := resume(t, "etcd", "", func(v *vm) {
 		v.initCluster("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n", "kubeadm init --config=/etc/kubernetes/kubeadm.yaml")
 	})

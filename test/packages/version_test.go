@@ -28,10 +28,7 @@ func TestRPMVersions(t *testing.T) {
 }
 
 func TestAPKVersions(t *testing.T) {
-	tier.Scheduled(t, "packages")
-	if _, err := exec.LookPath("apk"); err != nil {
-		t.Skip("apk is missing, and Debian 12 has no package of it")
-	}
+	tier.Scheduled(t, "apk")
 	wantAscending(t, "apk", "0.0.1_dev-", func(a, b string) bool {
 		command(t, "/", "apk", "version", "--check", b)
 		if strings.Contains(a, "_dev-") { // invalid, so apk 3 has no command that compares it

@@ -14,7 +14,7 @@
 //  3. If servers share the database, build on internal/storage/sqllog. Implement driver.SharedLog
 //     and lease.Notes, and run the suite in internal/testaid/sharedtest.
 //  4. Add the driver to [All], test/harness/datastore.go and bench/internal/systems. Add a
-//     target like on-mysql to test/Makefile, and call it from .ci/run.
+//     target like on-mysql to test/Makefile, and call it from .ci/steps.
 //  5. Add the driver's metric prefix in packaging/monitoring. Write its page, register the
 //     page in test/docs/flags_test.go, and name the datastore in internal/cli/root/help.go.
 package registry

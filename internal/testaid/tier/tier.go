@@ -5,26 +5,18 @@
 //	tier.Full(t)                in .ci/run full
 //	tier.Scheduled(t, "kine")   in .ci/run kine
 //
-// KEELSON_TIER selects quick, gate, full or the name of a scheduled job. Each includes the
+// KEELSON_TIER selects quick, gate, full, soak, or a part of a scheduled job from .ci/jobs. Each includes the
 // tiers before it. The default is full, or quick with -short.
 package tier
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"slices"
 	"testing"
 )
 
 const variable = "KEELSON_TIER"
-
-// jobs need a virtual machine, further servers or hours.
-var jobs = []string{
-	"argocd", "browser", "conformance", "controllers", "controlplanes", "failovers", "flux", "galera", "gray", "helm", "image", "k0s",
-	"kine", "kubernetes", "managed", "minio", "node", "noise", "packages", "patroni", "promotions", "servers", "simulation", "soak",
-	"upstream",
-}
 
 // Gate marks a test that takes seconds or starts a database server.
 func Gate(t testing.TB) {
@@ -38,10 +30,10 @@ func Full(t testing.TB) {
 	require(t, "full")
 }
 
-// Scheduled marks a test that only one job runs.
-func Scheduled(t testing.TB, job string) {
+// Scheduled marks a test that only one part of a scheduled job runs.
+func Scheduled(t testing.TB, part string) {
 	t.Helper()
-	require(t, job)
+	require(t, part)
 }
 
 func require(t testing.TB, tier string) {
@@ -93,14 +85,11 @@ func includes(selected, tier string) bool {
 	return rank(selected) > rank(tier) || selected == tier
 }
 
-// rank panics on an unknown name, since a typo would otherwise skip tests silently.
+// rank puts every other name last, so that a typo runs too many tests and not too few.
 func rank(tier string) int {
 	ordered := []string{"quick", "gate", "full"}
-	if slices.Contains(jobs, tier) {
-		return len(ordered)
+	if i := slices.Index(ordered, tier); i >= 0 {
+		return i
 	}
-	if !slices.Contains(ordered, tier) {
-		panic(fmt.Sprintf("unknown tier %q; the tiers are %v", tier, append(ordered, jobs...)))
-	}
-	return slices.Index(ordered, tier)
+	return len(ordered)
 }

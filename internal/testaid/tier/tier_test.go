@@ -27,10 +27,7 @@ func TestMarks(t *testing.T) {
 
 func TestUnknownTier(t *testing.T) {
 	t.Setenv(variable, "ful")
-	defer func() {
-		if recover() == nil {
-			t.Error("a typo is accepted")
-		}
-	}()
-	Runs("gate")
+	if !Runs("full") {
+		t.Error("a typo skips tests")
+	}
 }

@@ -13,7 +13,7 @@
 //     Set KubeVersion and KubeReleases in test/harness, and run make -C test apiserver
 //     storage.
 //  4. Drop the oldest module in test/tools, and move test/apiserver/go.mod to the next
-//     release. Update the versions in .ci/run, the Makefiles and docs/compatibility.md.
+//     release. Update the versions in .ci/jobs, the Makefiles and docs/compatibility.md.
 //  5. Give a new kind a row in internal/kube/model/kinds.go if undo and undelete must not treat it as an ordinary one.
 //  6. Run make transcripts, because the output of check and undelete names the newest release.
 package main
