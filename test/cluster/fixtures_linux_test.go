@@ -3,7 +3,9 @@ package cluster
 import (
 	"archive/zip"
 	"bytes"
+	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -22,7 +26,7 @@ import (
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
-// These tests open what builds before the previous release have stored. testdata/README.md says how each fixture was made.
+// These tests open what earlier builds have stored. testdata/README.md says how each fixture was made.
 
 // keepHistory is the retention with which the fixtures were written, so that they do not expire.
 const keepHistory = "--history-retention=876000h"
@@ -71,16 +75,16 @@ func (f fixture) restore(t *testing.T, snapshot string) {
 	runProgram(t, f.Server, "restore", f.Dir+"/"+snapshot, "--yes", "--datastore="+f.url, "--data-dir="+f.Dir+"/data")
 }
 
-// eachFixture runs a test for each archive whose name begins with prefix.
-func eachFixture(t *testing.T, prefix string, test func(t *testing.T, name string)) {
+// eachFixture runs a test for each archive of any build whose name matches pattern.
+func eachFixture(t *testing.T, pattern string, test func(t *testing.T, name string)) {
 	t.Helper()
-	paths, err := filepath.Glob("testdata/" + prefix + "-*.zip")
+	paths, err := filepath.Glob("testdata/*/" + pattern + ".zip")
 	if err != nil || len(paths) == 0 {
-		t.Fatalf("no fixture begins with %s: %v", prefix, err)
+		t.Fatalf("no fixture matches %s: %v", pattern, err)
 	}
 	for _, path := range paths {
 		name := strings.TrimSuffix(strings.TrimPrefix(path, "testdata/"), ".zip")
-		t.Run(strings.TrimPrefix(name, prefix+"-"), func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, name)
 		})
@@ -94,11 +98,61 @@ func awaitMissingSchedule(t *testing.T, s *harness.Server) {
 	})
 }
 
+// The values of /large. They are long enough for a cluster with a roster to compress their Raft entries.
+var olderLarge, newerLarge = strings.Repeat("large-0,", 1000), strings.Repeat("large-1,", 1000)
+
+// wantStoredKeys checks the keys and the lease that the standard writes of testdata/README.md have left. Revision 0 is the newest.
+func wantStoredKeys(t *testing.T, c *clientv3.Client, revision int64) {
+	t.Helper()
+	want := []*mvccpb.KeyValue{
+		{Key: []byte("/key"), Value: []byte("value-2"), CreateRevision: 2, ModRevision: 4, Version: 3, Lease: 7},
+		{Key: []byte("/large"), Value: []byte(newerLarge), CreateRevision: 5, ModRevision: 7, Version: 2},
+	}
+	if revision == 6 {
+		want[1].Value, want[1].ModRevision, want[1].Version = []byte(olderLarge), 5, 1
+	}
+	got, err := faults.Get(t, c, "/", clientv3.WithRange("/registry"), clientv3.WithRev(revision))
+	testaid.Must(t, err)
+	if fmt.Sprint(got.Kvs) != fmt.Sprint(want) {
+		t.Errorf("at revision %d, the keys are\n%.99v\nwant\n%.99v", revision, got.Kvs, want)
+	}
+	const century = 876000 * 60 * 60
+	faults.Retry(t, "reading the lease", func(ctx context.Context) error {
+		lease, err := c.TimeToLive(ctx, 7, clientv3.WithAttachedKeys())
+		if err == nil && (lease.GrantedTTL != century || lease.TTL <= 0 || fmt.Sprintf("%s", lease.Keys) != "[/key]") {
+			t.Errorf("the lease is %+v", lease)
+		}
+		return err
+	})
+}
+
+// wantStoredHistory checks the versions that the standard writes have replaced or deleted.
+func wantStoredHistory(t *testing.T, from string) {
+	t.Helper()
+	says(t, 0, "get /key --revision=2 --from="+from, "value-0")
+	says(t, 0, "get /key --revision=3 --from="+from, "value-1")
+	says(t, 0, "get /gone --revision=5 --from="+from, "deleted")
+	says(t, 0, "get /large --revision=5 --from="+from, olderLarge)
+}
+
+// wantStoredWrites checks all that a server has of the standard writes.
+func wantStoredWrites(t *testing.T, endpoint string) {
+	t.Helper()
+	c := faults.NewClient(t, endpoint)
+	wantStoredKeys(t, c, 0)
+	wantStoredKeys(t, c, 6)
+	if _, err := c.Get(t.Context(), "/key", clientv3.WithRev(5)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read below the compaction: %v", err)
+	}
+	wantStoredHistory(t, endpoint)
+}
+
 // TestStoredData opens keys, a lease, users, the record of a login, a history and a continuous backup. It also purges that history.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
-	eachFixture(t, "49be52a4/store", func(t *testing.T, name string) {
-		f := openFixture(t, name, keepHistory)
+	eachFixture(t, "store-*", func(t *testing.T, name string) {
+		f := openFixture(t, name, keepHistory, "--continuous-backup=none") // or the purge reports the backup that the data has had
+		runProgram(t, f.Server, "check", "--datastore="+f.url, "--data-dir="+f.Dir+"/data")
 		f.Restart()
 		c := etcdtest.Connect(t, clientv3.Config{Endpoints: []string{f.Endpoint}, Username: "root", Password: "secret"})
 		got, err := faults.Get(t, c, "/key")
@@ -113,11 +167,38 @@ func TestStoredData(t *testing.T) {
 		for _, from := range []string{f.Endpoint, f.Dir + "/backup"} {
 			says(t, 0, "get /key --revision=2 --from="+from, "value-0")
 		}
+		if !strings.HasPrefix(name, "49be52a4/") { // it has only /key
+			wantStoredWrites(t, f.Endpoint)
+			if next := putValue(t, c, "/next", ""); next != 8 {
+				t.Errorf("the next write has revision %d, want 8", next)
+			}
+		}
 		says(t, 0, "purge /key --yes --from="+f.Endpoint, "2 past versions", "Purged.")
 
 		restored := harness.StartServer(t, harness.Keelson,
 			"--datastore", "sqlite", "--continuous-backup="+f.Dir+"/backup", "--restore-if-empty", "--restore-origin=any")
 		says(t, 0, "get /key --user=root:secret --dial-timeout=1m --from="+restored.Endpoint, "value-2")
+	})
+}
+
+// TestStoredBackups: an empty server restores its own backups from either location. Only the lineage records say that they are its own,
+// and that the newest snapshot belongs to another machine.
+func TestStoredBackups(t *testing.T) {
+	t.Parallel()
+	eachFixture(t, "backups", func(t *testing.T, name string) {
+		for location, args := range map[string][]string{
+			"snapshots": {"--snapshot-schedule=@yearly", "--snapshot-dir=./snapshots"},
+			"backup":    {"--continuous-backup=./backup"},
+		} {
+			t.Run(location, func(t *testing.T) {
+				f := openFixture(t, name, append(args, keepHistory, "--restore-if-empty", "--restore-origin=own", "--machine-name=edge-1")...)
+				if location == "backup" {
+					wantStoredHistory(t, f.Dir+"/backup")
+				}
+				f.Restart()
+				wantStoredKeys(t, faults.NewClient(t, f.Endpoint), 0)
+			})
+		}
 	})
 }
 
@@ -127,9 +208,11 @@ const storedWitness = "--witness=/proc/self/cwd/witness"
 // TestStoredPair starts two nodes from their token, their Raft logs and their witness's record, which says that b ran alone.
 func TestStoredPair(t *testing.T) {
 	t.Parallel()
-	dir := harness.TempDir(t)
-	unpack(t, "49be52a4/pair", dir)
-	nodes := storedNodes(t, dir, harness.KeelsonBinary(t), storedWitness)
+	eachFixture(t, "pair", testStoredPair)
+}
+
+func testStoredPair(t *testing.T, name string) {
+	nodes := storedPair(t, name, storedWitness)
 	started := make(chan error, 1)
 	go func() { started <- nodes[0].TryRestart() }()
 	harness.Eventually(t, "the outdated node waits", func() bool {
@@ -141,15 +224,23 @@ func TestStoredPair(t *testing.T) {
 	says(t, 0, "get /alone --from="+nodes[0].Endpoint, "written by b")
 }
 
-// storedNodes prepares the nodes a and b. They run in dir, because their stored peer URLs are relative to it.
-func storedNodes(t *testing.T, dir, program string, args ...string) (nodes []*harness.Server) {
-	for _, name := range []string{"a", "b"} {
-		s := harness.NewServer(t, harness.Keelson, wrap(t, "-C "+dir, program), "--initial-cluster", "a=unixs://a:2380,b=unixs://b:2380",
-			"--name="+name, "--data-dir="+name, "--listen-peer-urls=unixs://"+name+":2380", "--token-file=token")
+// storedNodes unpacks an archive, and prepares these nodes. They run in its directory, because their stored peer URLs are relative to it.
+func storedNodes(t *testing.T, archive string, names []string, args ...string) (nodes []*harness.Server) {
+	dir := harness.TempDir(t)
+	unpack(t, archive, dir)
+	program := wrap(t, "-C "+dir, harness.KeelsonBinary(t))
+	for _, name := range names {
+		url := "unixs://" + name + ":2380"
+		s := harness.NewServer(t, harness.Keelson, program, "--datastore", "sqlite", "--name="+name, "--data-dir="+name,
+			"--listen-peer-urls="+url, "--initial-advertise-peer-urls="+url, "--token-file=token")
 		s.AddArgs(args...)
 		nodes = append(nodes, s)
 	}
 	return nodes
+}
+
+func storedPair(t *testing.T, archive string, args ...string) []*harness.Server {
+	return storedNodes(t, archive, []string{"a", "b"}, append(args, "--initial-cluster=a=unixs://a:2380,b=unixs://b:2380")...)
 }
 
 func startAll(t *testing.T, nodes []*harness.Server) {
@@ -171,8 +262,12 @@ func startAll(t *testing.T, nodes []*harness.Server) {
 // TestStoredLazySync opens the marker and the spill of a killed server. Only the spill has the write at revision 3.
 func TestStoredLazySync(t *testing.T) {
 	t.Parallel()
+	eachFixture(t, "lazy-sync", testStoredLazySync)
+}
+
+func testStoredLazySync(t *testing.T, name string) {
 	t.Run("kill", func(t *testing.T) {
-		f := openFixture(t, "44e60f4a/lazy-sync")
+		f := openFixture(t, name)
 		f.installSpill(t)
 		f.Restart()
 		got, err := faults.Get(t, faults.NewClient(t, f.Endpoint), "/registry/", clientv3.WithPrefix())
@@ -181,7 +276,7 @@ func TestStoredLazySync(t *testing.T) {
 		}
 	})
 	t.Run("power cut", func(t *testing.T) {
-		f := openFixture(t, "44e60f4a/lazy-sync")
+		f := openFixture(t, name)
 		f.Restart()
 		got, err := faults.Get(t, faults.NewClient(t, f.Endpoint), "/registry/", clientv3.WithPrefix())
 		if err != nil || got.Count != 1 || got.Header.Revision <= 3 {
@@ -214,16 +309,13 @@ func (f fixture) installSpill(t *testing.T) {
 // TestStoredProtection: the records say that another server had a schedule. No running server has one.
 func TestStoredProtection(t *testing.T) {
 	t.Parallel()
-	eachFixture(t, "44e60f4a/protection", func(t *testing.T, name string) {
+	eachFixture(t, "protection-*", func(t *testing.T, name string) {
 		f := openFixture(t, name)
 		f.Restart()
 		awaitMissingSchedule(t, f.Server)
 	})
-	t.Run("cluster", func(t *testing.T) {
-		t.Parallel()
-		dir := harness.TempDir(t)
-		unpack(t, "44e60f4a/cluster", dir)
-		nodes := storedNodes(t, dir, harness.KeelsonBinary(t))
+	eachFixture(t, "cluster", func(t *testing.T, name string) {
+		nodes := storedPair(t, name)
 		startAll(t, nodes)
 		awaitMissingSchedule(t, nodes[1])
 		says(t, 0, "get /key --from="+nodes[1].Endpoint, "replicated")
@@ -251,7 +343,7 @@ func TestStoredSnapshot(t *testing.T) {
 func TestStoredPurgeAndGap(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	eachFixture(t, "e7c2cb47/purge", func(t *testing.T, name string) {
+	eachFixture(t, "purge-*", func(t *testing.T, name string) {
 		f := openFixture(t, name, keepHistory)
 		f.Restart()
 		from := " --from=" + f.Endpoint
@@ -272,12 +364,13 @@ func TestStoredPurgeAndGap(t *testing.T) {
 // TestStoredBaseline: the data was rolled back, and has since passed the revision of its snapshots. Only the baseline shows that.
 func TestStoredBaseline(t *testing.T) {
 	t.Parallel()
-	f := openFixture(t, "e7c2cb47/baseline",
-		"--snapshot-schedule=@yearly", "--snapshot-dir=./snapshots", "--machine-name=edge-1")
-	f.Restart()
-	harness.Eventually(t, "status reports the rollback", func() bool {
-		out, _ := exec.Command(f.Program, "status", "--endpoints="+f.Endpoint).Output() // it reports a problem
-		return bytes.Contains(out, []byte("rolled back"))
+	eachFixture(t, "baseline", func(t *testing.T, name string) {
+		f := openFixture(t, name, "--snapshot-schedule=@yearly", "--snapshot-dir=./snapshots", "--machine-name=edge-1")
+		f.Restart()
+		harness.Eventually(t, "status reports the rollback", func() bool {
+			out, _ := exec.Command(f.Program, "status", "--endpoints="+f.Endpoint).Output() // it reports a problem
+			return bytes.Contains(out, []byte("rolled back"))
+		})
 	})
 }
 
@@ -286,7 +379,7 @@ func TestStoredBaseline(t *testing.T) {
 func TestStoredLedger(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	eachFixture(t, "b2bc661c/ledger", func(t *testing.T, name string) {
+	eachFixture(t, "ledger-*", func(t *testing.T, name string) {
 		f := openFixture(t, name, keepHistory)
 		if strings.HasSuffix(name, "backups") {
 			f.AddArgs("--snapshot-schedule=@yearly", "--snapshot-dir="+f.Dir+"/snapshots")
