@@ -16,7 +16,7 @@ import (
 )
 
 // released is the commit or tag whose API is promised.
-const released = "ff0d5a775139c709b59de65756f093b3cbc47e2c"
+const released = "d019afc41a5b55bf17ee3f6fa8eaae9829608340"
 
 // promise selects names of a package. A struct includes its exported fields, but a method must be listed.
 type promise struct {
@@ -31,7 +31,7 @@ var documented = promise{
 		"Config", "BackupConfig", "ClusterConfig", "KineConfig", "KineDatabase", "TLS", "TracingConfig",
 		"Server", "Server.Close", "Server.Done", "Server.Endpoints", "Server.Err", "Server.LeaderElect", "Server.Ready", "Server.Wait",
 	},
-	except: []string{"Config.Internal", "Config.Host", "Config.Now", "Config.Warnings", "ClusterConfig.Inherit", "ClusterConfig.Shared"},
+	except: []string{"Config.Internal"},
 }
 
 func TestReleasedAPI(t *testing.T) {

@@ -28,9 +28,6 @@ func TestHistoryModelInOperation(t *testing.T) {
 			t.Parallel()
 			o := operate(newHistoryModel(t, kind))
 			incidents := map[string]func(){"downgrade": o.downgrade}
-			if kind == threeNodes { // their roster rules out a downgrade
-				incidents = map[string]func(){"start in an outage": o.startInOutage}
-			}
 			if o.database != nil {
 				maps.Copy(incidents, map[string]func(){
 					"restore": o.restoreEarlier, "outage": o.outage, "crash": o.crash, "dead disks": o.loseDisks, "purge": func() { o.leak()() },

@@ -111,10 +111,8 @@ func TestPurgeSurvivesRollback(t *testing.T) {
 			restart(checkout, `rm -r "$0"; mv "$0.image" "$0"`)
 			s.awaitPurged()
 			s.awaitStatus(x, "current again in /secret", true)
-			if kind != threeNodes { // their roster rules out a downgrade
-				restart(released, "")
-				s.awaitPurged()
-			}
+			restart(released, "")
+			s.awaitPurged()
 			restart(checkout, "")
 			s.awaitStatus(x, "current again in /secret", true)
 			putValue(t, x.client, "/secret", "rotated")

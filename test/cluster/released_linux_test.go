@@ -85,8 +85,7 @@ func TestReleasedProtection(t *testing.T) {
 // TestReleasedSnapshots: each version restores the other's snapshots at startup.
 func TestReleasedSnapshots(t *testing.T) {
 	t.Parallel()
-	released, dir := harness.PreviousBinary(t), harness.TempDir(t)
-	current := wrap(t, "KEELSON_RESTORE_ORIGIN=own", harness.KeelsonBinary(t))
+	current, released, dir := harness.KeelsonBinary(t), harness.PreviousBinary(t), harness.TempDir(t)
 	s := harness.StartProgram(t, harness.Keelson, released, "--datastore", "sqlite", "--snapshot-schedule=@every 1s", "--snapshot-dir="+dir, "--restore-if-empty")
 	c := faults.NewClient(t, s.Endpoint)
 	for i, next := range []string{current, released, current} {

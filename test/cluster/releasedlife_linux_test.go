@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"os/exec"
-	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -92,9 +90,9 @@ func TestReleasedReturn(t *testing.T) {
 	c.awaitVoters(3, 3)
 }
 
-// TestUpgradeToRoster upgrades nodes with --join while clients work. The cluster takes its size from the settings once the last has been
-// upgraded. Until then each can go back, and afterwards the previous release refuses the data by its version.
-func TestUpgradeToRoster(t *testing.T) {
+// TestRollingUpgradeOfJoiners upgrades nodes with --join while clients work. Even after the last one, a node can go back to the
+// previous release, with its data or without.
+func TestRollingUpgradeOfJoiners(t *testing.T) {
 	t.Parallel()
 	c, all := startReleasedJoiners(t)
 	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
@@ -106,33 +104,17 @@ func TestUpgradeToRoster(t *testing.T) {
 		j.says(saysReady)
 	}
 	current, previous := harness.KeelsonBinary(t), harness.PreviousBinary(t)
-	resize := func() string {
-		out, _ := exec.Command(current, "member", "resize", "3", "--endpoints="+all[0].Endpoint).CombinedOutput() // it may refuse
-		return string(out)
+	for _, j := range all {
+		restart(j, current)
 	}
-	restart(all[0], current)
-	restart(all[1], current)
-	if out := resize(); !strings.Contains(out, "once all its members answer and run this release") {
-		t.Errorf("beside an older node: %s", out)
-	}
-	restart(all[1], previous)
-	restart(all[1], current)
-	restart(all[2], current)
+	restart(all[2], previous)
 	c.finish(load, c.nodes...)
-	harness.Eventually(t, "the cluster has its size", func() bool { return strings.Contains(resize(), "already has the size 3") })
-	faults.Retry(t, "a read that follows the roster", func(ctx context.Context) error {
-		_, err := all[2].client.Get(ctx, "k")
-		return err
-	})
+	says(t, 0, "member resize 3 --endpoints="+all[0].Endpoint, "already has the size 3")
 
-	testaid.Must(t, all[2].Stop())
-	all[2].Program = previous
-	all[2].launch()
-	all[2].says("written by a newer keelson: it has schema version 3")
-	all[2].wipe()
-	all[2].launch()
-	all[2].says("is an older keelson than the cluster's members")
-	all[2].Program = current
-	all[2].launch()
-	c.formed(all)
+	for _, program := range []string{previous, current} {
+		all[2].wipe()
+		all[2].Program = program
+		all[2].launch()
+		c.formed(all)
+	}
 }

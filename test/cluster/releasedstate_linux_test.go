@@ -34,10 +34,6 @@ func (c *cluster) registerNodes() {
 		putValue(c.t, x.client, "/registry/minions/"+x.name, `{"metadata":{"labels":{"node-role.kubernetes.io/control-plane":""}}}`)
 	}
 	harness.Eventually(c.t, "each member has a record", func() bool {
-		got, err := faults.Get(c.t, c.nodes[0].client, ".keelson/nodes/", clientv3.WithPrefix())
-		if err == nil && got.Count == int64(len(c.nodes)) { // of the previous release
-			return true
-		}
 		out, _ := exec.Command(harness.KeelsonBinary(c.t), "member", "list", "-o=json", "--endpoints="+c.nodes[0].Endpoint).Output()
 		return strings.Count(string(out), `"kubernetes_node"`) == len(c.nodes)
 	})
@@ -89,35 +85,6 @@ func TestReleasedNodeRecords(t *testing.T) {
 		out, _ := exec.Command(harness.KeelsonBinary(t), "status", "--endpoints="+c.nodes[0].Endpoint).Output() // it may find problems
 		return strings.Contains(string(out), "Node "+gone+" was deleted")
 	})
-}
-
-// TestReleasedClaims: the previous release has removed members for their deleted Nodes. Each of their names serves to keep one out.
-func TestReleasedClaims(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	c, all := startReleasedJoiners(t)
-	names := []string{"cp0.internal", "cp1", "abc2", "https://cp3:2380"}
-	for i := range names {
-		const link = `{"node": "cp%d.internal", "name": "cp%[1]d", "peerURLs": ["https://cp%[1]d:2380"], "removed": "2026-01-01T00:00:00Z"}`
-		putValue(t, c.nodes[0].client, fmt.Sprint(".keelson/nodes/abc", i), fmt.Sprintf(link, i))
-	}
-	for _, j := range all {
-		j.Program = harness.KeelsonBinary(t)
-		j.launch()
-		j.says(saysReady)
-	}
-	removalSays := func(want string, args ...string) {
-		harness.Eventually(t, "member remove says: "+want, func() bool {
-			command := append([]string{"member", "remove", "--endpoints=" + c.nodes[0].Endpoint}, args...)
-			out, err := exec.Command(harness.KeelsonBinary(t), command...).Output()
-			return err == nil && strings.Contains(string(out), want)
-		})
-	}
-	for _, name := range names {
-		removalSays("would keep "+name+", which", name, "--dry-run")
-		removalSays("will not rejoin", name)
-		removalSays("nothing to remove", name)
-	}
 }
 
 // TestReleasedLedger: the previous release purges a value, and then loses the purge's key. The checkout restores a snapshot

@@ -74,11 +74,7 @@ func (c *cluster) hangLeader(sick *node, disk *faultdisk.Disk) {
 	for _, x := range c.nodes {
 		awaitHTTP(t, x.Server, "/livez", http.StatusOK, "ok")
 	}
-	asked := healthy[0]
-	if asked.Program == harness.PreviousBinary(t) { // it relays only the facts that it knows
-		asked = sick
-	}
-	awaitProblem(t, asked.Server, "A write to the disk of "+sick.name+" hangs")
+	awaitProblem(t, healthy[0].Server, "A write to the disk of "+sick.name+" hangs")
 	resume()
 	awaitHTTP(t, sick.Server, "/readyz", http.StatusOK, "ok")
 	c.finish(load, c.nodes...)

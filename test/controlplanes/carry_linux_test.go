@@ -71,11 +71,11 @@ func (r *rig) tuneEtcd(flags ...string) {
 	r.awaitAPIs()
 }
 
-// tryPreviousRelease checks that it reads the generated settings, and names the format of the data that it refuses.
+// tryPreviousRelease checks that it reads the generated settings, and serves the node's data.
 func (n *node) tryPreviousRelease(settings ...string) {
 	n.host("install " + harness.PreviousBinary(n.t) + " bin/earlier")
 	n.says(n.dir+"/bin/earlier --print-config", settings...)
-	n.run("systemctl stop keelson")
-	n.says("timeout 1m setpriv --reuid=keelson --regid=keelson --clear-groups "+n.dir+"/bin/earlier --config-file=/etc/keelson/keelson.yaml",
-		"written by a newer keelson: it has schema version 3")
+	n.run("cd " + n.dir + "/bin; systemctl stop keelson; mount --bind earlier keelson; systemctl start keelson")
+	n.run("etcdctl --endpoints=unix:///run/keelson/keelson.sock --command-timeout=1m put /earlier yes")
+	n.run("umount -l " + n.dir + "/bin/keelson")
 }

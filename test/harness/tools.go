@@ -235,7 +235,7 @@ func Root() (string, error) {
 }
 
 // released is the latest release, whose stores and peers the checkout must work with.
-const released = "ff0d5a775139c709b59de65756f093b3cbc47e2c"
+const released = "d019afc41a5b55bf17ee3f6fa8eaae9829608340"
 
 // PreviousBinary returns the path of the latest release, or of the tag or commit in
 // KEELSON_PREVIOUS_COMMIT. KEELSON_PREVIOUS names a program instead.

@@ -78,7 +78,7 @@ func TestPackages(t *testing.T) {
 
 			d.run(t, "sed", "-i", "s/^#log-level: info/log-level: debug/", "/etc/keelson/keelson.yaml")
 			d.shell(t, `cd /etc/keelson && echo secret > password && echo 'datastore: mysql://db?password-file=/etc/keelson/password' > db.yaml
-				chgrp root . * && chmod 644 * && chmod g-s .`) // as the previous release has them
+				chgrp root . * && chmod 644 * && chmod g-s .`) // as the packages up to ff0d5a77 leave them
 			before = d.pid(t)
 			d.shell(t, p.install+" /root/new")
 			d.waitOther(t, before)
