@@ -191,7 +191,8 @@ func TestStoredBackups(t *testing.T) {
 			"backup":    {"--continuous-backup=./backup"},
 		} {
 			t.Run(location, func(t *testing.T) {
-				f := openFixture(t, name, append(args, keepHistory, "--restore-if-empty", "--restore-origin=own", "--machine-name=edge-1")...)
+				f := openFixture(t, name, args...)
+				f.AddArgs(keepHistory, "--restore-if-empty", "--restore-origin=own", "--machine-name=edge-1")
 				if location == "backup" {
 					wantStoredHistory(t, f.Dir+"/backup")
 				}
