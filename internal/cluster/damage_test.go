@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -21,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
@@ -33,11 +31,11 @@ func TestClusterFindsDifference(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	nodes := startNodes(t, dir)
-	_, follower := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	_, follower := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if _, err := follower.client.Put(ctx, "k", "1"); err != nil {
+	if _, err := follower.Client().Put(ctx, "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
 	sameHash(ctx, t, nodes)
@@ -49,32 +47,32 @@ func TestClusterFindsDifference(t *testing.T) {
 	}
 	changeBehind(t, filepath.Join(dir, "n2"))
 	restart := func(i int) {
-		cfg := nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3)
+		cfg := embedtest.Config(dir, i+1, 1, 2, 3)
 		cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond
-		nodes[i] = startNode(t, cfg)
+		nodes[i] = embedtest.Start(t, cfg)
 	}
 	restart(0)
 	restart(2)
-	leaderAmong(t, []clusterNode{nodes[0], nodes[2]}) // of two that differ the leader counts
+	embedtest.Leader(t, nodes[0], nodes[2]) // of two that differ the leader counts
 	restart(1)
-	leader, _ := leaderAmong(t, nodes)
-	leader.client = root(leader)
-	if _, err := leader.client.Put(ctx, "k", "2"); err != nil && !errors.Is(err, rpctypes.ErrCorrupt) { // it may be found already
+	leader, _ := embedtest.Leader(t, nodes...)
+	client := root(leader)
+	if _, err := client.Put(ctx, "k", "2"); err != nil && !errors.Is(err, rpctypes.ErrCorrupt) { // it may be found already
 		t.Fatalf("Put: %v", err)
 	}
-	awaitCorrupt(ctx, t, leader, nodes[1])
-	if _, err := leader.client.Put(ctx, "k", "3"); !errors.Is(err, rpctypes.ErrCorrupt) {
+	awaitCorrupt(ctx, t, client, nodes[1])
+	if _, err := client.Put(ctx, "k", "3"); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("Put with data that differs: %v", err)
 	}
 }
 
 // withUsers turns authentication on, and returns what gives a client of root.
-func withUsers(ctx context.Context, t *testing.T, n clusterNode) func(clusterNode) *clientv3.Client {
+func withUsers(ctx context.Context, t *testing.T, n *embedtest.Node) func(*embedtest.Node) *clientv3.Client {
 	t.Helper()
 	for _, step := range []func() error{
-		func() error { _, err := n.client.UserAdd(ctx, "root", "secret"); return err },
-		func() error { _, err := n.client.UserGrantRole(ctx, "root", "root"); return err },
-		func() error { _, err := n.client.AuthEnable(ctx); return err },
+		func() error { _, err := n.Client().UserAdd(ctx, "root", "secret"); return err },
+		func() error { _, err := n.Client().UserGrantRole(ctx, "root", "root"); return err },
+		func() error { _, err := n.Client().AuthEnable(ctx); return err },
 	} {
 		err := step()
 		for errors.Is(err, rpctypes.ErrTimeoutDueToLeaderFail) || errors.Is(err, rpctypes.ErrNoLeader) { // a busy machine may lose its leader: it may be done
@@ -84,7 +82,7 @@ func withUsers(ctx context.Context, t *testing.T, n clusterNode) func(clusterNod
 			t.Fatal(err)
 		}
 	}
-	return func(n clusterNode) *clientv3.Client {
+	return func(n *embedtest.Node) *clientv3.Client {
 		c, err := clientv3.New(clientv3.Config{Endpoints: n.Endpoints(), Logger: zap.NewNop(), Username: "root", Password: "secret"})
 		if err != nil {
 			t.Fatal(err)
@@ -98,33 +96,25 @@ func withUsers(ctx context.Context, t *testing.T, n clusterNode) func(clusterNod
 // counted.
 func TestClusterUncompared(t *testing.T) {
 	t.Parallel()
-	dir := testaid.ShortDir(t)
-	var nodes []clusterNode
-	var hooks []*test.Hook
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
-		cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond
-		s, hook := start(t, cfg)
-		nodes, hooks = append(nodes, clusterNode{s, clientOf(t, s)}), append(hooks, hook)
-	}
-	leader, follower := leaderAmong(t, nodes)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3, func(cfg *embed.Config) { cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond })
+	nodes := embedtest.StartAll(t, configs...)
+	leader, follower := embedtest.Leader(t, nodes...)
 	if err := follower.Close(); err != nil {
 		t.Fatal(err)
 	}
-	hook := hooks[slices.Index(nodes, leader)]
-	hook.Reset()
-	testaid.AwaitLog(t, hook, "the node's data could not be compared", 1)
+	leader.Log.Reset()
+	testaid.AwaitLog(t, leader.Log, "the node's data could not be compared", 1)
 	if n := nodeMetrics(t, leader)["keelson_uncompared_nodes_total"]; n == 0 {
 		t.Error("it is not counted")
 	}
 }
 
 // awaitCorrupt waits until other, and nobody else, has the alarm CORRUPT.
-func awaitCorrupt(ctx context.Context, t *testing.T, n, other clusterNode) {
+func awaitCorrupt(ctx context.Context, t *testing.T, client *clientv3.Client, other *embedtest.Node) {
 	t.Helper()
 	var alarms []string
 	for len(alarms) == 0 {
-		list, err := n.client.AlarmList(ctx)
+		list, err := client.AlarmList(ctx)
 		if err != nil {
 			t.Fatalf("AlarmList: %v", err)
 		}
@@ -132,7 +122,7 @@ func awaitCorrupt(ctx context.Context, t *testing.T, n, other clusterNode) {
 			alarms = append(alarms, fmt.Sprintf("%x %v", a.MemberID, a.Alarm))
 		}
 	}
-	if want := fmt.Sprintf("%x CORRUPT", other.id); len(alarms) != 1 || alarms[0] != want {
+	if want := fmt.Sprintf("%x CORRUPT", other.ID); len(alarms) != 1 || alarms[0] != want {
 		t.Errorf("alarms %q, want %q", alarms, want)
 	}
 }
@@ -143,35 +133,35 @@ func TestLearnerDiffers(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+	cfg := embedtest.Config(dir, 1, 1)
 	cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond
 	// The shortest TTL of a lease is one and a half election timeouts.
 	cfg.Cluster.HeartbeatInterval, cfg.Cluster.ElectionTimeout = 100*time.Millisecond, 2500*time.Millisecond
-	first := startNode(t, cfg)
-	leaderAmong(t, []clusterNode{first})
-	if lease, err := first.client.Grant(ctx, 1); err != nil || lease.TTL != 4 {
+	first := embedtest.Start(t, cfg)
+	embedtest.Leader(t, first)
+	if lease, err := first.Client().Grant(ctx, 1); err != nil || lease.TTL != 4 {
 		t.Errorf("Grant of one second: %v, %v, want 4", lease, err)
 	}
-	if _, err := first.client.Put(ctx, "k", "1"); err != nil {
+	if _, err := first.Client().Put(ctx, "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	if _, err := first.client.MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p2", dir)}); err != nil {
+	if _, err := first.Client().MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p2", dir)}); err != nil {
 		t.Fatalf("MemberAdd: %v", err)
 	}
-	joining := nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
-	learner := startNode(t, joining)
-	for got, err := learner.client.Get(ctx, "k", clientv3.WithSerializable()); err != nil || len(got.Kvs) == 0; {
+	joining := embedtest.Joining(dir, 2, 1, 2)
+	learner := embedtest.Start(t, joining)
+	for got, err := learner.Client().Get(ctx, "k", clientv3.WithSerializable()); err != nil || len(got.Kvs) == 0; {
 		if ctx.Err() != nil {
 			t.Fatalf("the learner has nothing: %v", err)
 		}
-		got, err = learner.client.Get(ctx, "k", clientv3.WithSerializable())
+		got, err = learner.Client().Get(ctx, "k", clientv3.WithSerializable())
 	}
 	if err := learner.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
 	changeBehind(t, joining.DataDir)
-	learner = startNode(t, joining)
-	awaitCorrupt(ctx, t, first, learner)
+	learner = embedtest.Start(t, joining)
+	awaitCorrupt(ctx, t, first.Client(), learner)
 }
 
 // changeBehind changes the newest value in the database of a node that is not
@@ -218,21 +208,21 @@ func TestCorruptAdvice(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "k")
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "k")
 	sameHash(ctx, t, nodes)
 	nodetest.CloseNodes(t, nodes...)
 	changeBehind(t, configs[2].DataDir)
 	for i := range configs {
 		configs[i].Cluster.CorruptCheckTime = 50 * time.Millisecond
 	}
-	nodes = readyNodes(t, configs[:2]...) // the healthy nodes elect the leader
-	damaged := startNode(t, configs[2])
-	client := nodes[0].client
-	awaitCorrupt(ctx, t, nodes[0], damaged)
+	nodes = embedtest.StartAll(t, configs[:2]...) // the healthy nodes elect the leader
+	damaged := embedtest.Start(t, configs[2])
+	client := nodes[0].Client()
+	awaitCorrupt(ctx, t, nodes[0].Client(), damaged)
 
-	id := damaged.id
+	id := damaged.ID
 	nodetest.CloseNodes(t, damaged)
 	_, err := client.MemberRemove(ctx, id)
 	testaid.Must(t, err)
@@ -240,13 +230,13 @@ func TestCorruptAdvice(t *testing.T) {
 	_, err = client.MemberAdd(ctx, []string{fmt.Sprintf("unix://%s/p3", dir)})
 	testaid.Must(t, err)
 	configs[2].Cluster.InitialClusterState = embed.ClusterStateExisting
-	nodes = append(nodes, startNode(t, configs[2]))
+	nodes = append(nodes, embedtest.Start(t, configs[2]))
 	_, err = client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
 	testaid.Must(t, err)
 
-	nodes[2].write(t, "after")
+	write(t, nodes[2], "after")
 	sameHash(ctx, t, nodes)
-	if got, err := nodes[2].client.Get(ctx, "k"); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
+	if got, err := nodes[2].Client().Get(ctx, "k"); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
 		t.Errorf("the replaced node has %v, %v", got, err)
 	}
 	if list, err := client.AlarmList(ctx); err != nil || len(list.Alarms) != 0 {
@@ -261,9 +251,9 @@ func TestClusterFindsDamage(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	nodes := startNodes(t, dir)
-	leader, _ := leaderAmong(t, nodes)
-	if _, err := leader.client.Put(ctx, "k", "value"); err != nil {
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	leader, _ := embedtest.Leader(t, nodes...)
+	if _, err := leader.Client().Put(ctx, "k", "value"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
 	sameHash(ctx, t, nodes)
@@ -272,19 +262,19 @@ func TestClusterFindsDamage(t *testing.T) {
 		t.Fatalf("Close: %v", err)
 	}
 	damageValue(t, filepath.Join(dir, fmt.Sprint("n", damaged+1)), "k")
-	nodes[damaged] = startNode(t, nodeConfig(dir, damaged+1, embed.ClusterStateNew, 1, 2, 3))
+	nodes[damaged] = embedtest.Start(t, embedtest.Config(dir, damaged+1, 1, 2, 3))
 	for _, leads := range []bool{false, true} {
 		want := nodes[0]
 		if leads {
 			want = nodes[damaged]
 		}
-		leader, _ := leaderAmong(t, nodes)
-		for leader.testServer != want.testServer { // on a busy machine it may move by itself
-			_, _ = leader.client.MoveLeader(ctx, want.id)
-			leader, _ = leaderAmong(t, nodes)
+		leader, _ := embedtest.Leader(t, nodes...)
+		for leader != want { // on a busy machine it may move by itself
+			_, _ = leader.Client().MoveLeader(ctx, want.ID)
+			leader, _ = embedtest.Leader(t, nodes...)
 		}
 		for {
-			err := leader.node.Compare(ctx)
+			err := leader.Member.Compare(ctx)
 			if err == nil {
 				break
 			}
@@ -293,19 +283,19 @@ func TestClusterFindsDamage(t *testing.T) {
 				t.Fatal("the nodes cannot be compared")
 			}
 		}
-		awaitCorrupt(ctx, t, leader, nodes[damaged])
-		if _, err := leader.client.Put(ctx, "k", "other"); !errors.Is(err, rpctypes.ErrCorrupt) {
+		awaitCorrupt(ctx, t, leader.Client(), nodes[damaged])
+		if _, err := leader.Client().Put(ctx, "k", "other"); !errors.Is(err, rpctypes.ErrCorrupt) {
 			t.Errorf("Put with damaged data: %v", err)
 		}
-		if after, _ := leaderAmong(t, nodes); after.testServer == nodes[damaged].testServer {
+		if after, _ := embedtest.Leader(t, nodes...); after == nodes[damaged] {
 			t.Errorf("the damaged node leads (%t: it did before)", leads)
 		}
-		list, err := leader.client.AlarmList(ctx)
+		list, err := leader.Client().AlarmList(ctx)
 		if err != nil {
 			t.Fatalf("AlarmList: %v", err)
 		}
 		for _, alarm := range list.Alarms {
-			if _, err := leader.client.AlarmDisarm(ctx, (*clientv3.AlarmMember)(alarm)); err != nil {
+			if _, err := leader.Client().AlarmDisarm(ctx, (*clientv3.AlarmMember)(alarm)); err != nil {
 				t.Fatalf("AlarmDisarm: %v", err)
 			}
 		}
@@ -333,12 +323,12 @@ func damageValue(t *testing.T, dir, key string) {
 // that joins needs a snapshot.
 func ranAlone(t *testing.T, dir string) embed.Config {
 	t.Helper()
-	cfg := nodeConfig(dir, 1, "")
+	cfg := embedtest.Config(dir, 1)
 	cfg.Cluster = embed.ClusterConfig{}
-	alone := startNode(t, cfg)
-	alone.write(t, "k")
+	alone := embedtest.Start(t, cfg)
+	write(t, alone, "k")
 	nodetest.CloseNodes(t, alone)
-	return nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+	return embedtest.Config(dir, 1, 1)
 }
 
 // TestDamagedOnlyNode: a cluster of one raises the alarm, which can be disarmed once the damaged
@@ -348,18 +338,18 @@ func TestDamagedOnlyNode(t *testing.T) {
 	cfg, ctx := ranAlone(t, testaid.ShortDir(t)), testaid.Context(t)
 	damageValue(t, cfg.DataDir, "k")
 	cfg.Cluster.CorruptCheckTime = 50 * time.Millisecond
-	node := startNode(t, cfg)
-	awaitCorrupt(ctx, t, node, node)
-	if _, err := node.client.Put(ctx, "other", "v"); !errors.Is(err, rpctypes.ErrCorrupt) {
+	node := embedtest.Start(t, cfg)
+	awaitCorrupt(ctx, t, node.Client(), node)
+	if _, err := node.Client().Put(ctx, "other", "v"); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("Put with damaged data: %v", err)
 	}
 	nodetest.CloseNodes(t, node)
 
 	cfg.Cluster.CorruptCheckTime = 0
-	node = readyNodes(t, cfg)[0]
-	_, err := node.client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
+	node = embedtest.StartAll(t, cfg)[0]
+	_, err := node.Client().AlarmDisarm(ctx, &clientv3.AlarmMember{})
 	testaid.Must(t, err)
-	node.write(t, "other")
+	write(t, node, "other")
 }
 
 // TestDamagedLeaderPauses: without another voter, the leader does not send its damaged database
@@ -369,28 +359,28 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	cfg := ranAlone(t, dir)
 	damageValue(t, cfg.DataDir, "k")
-	s, hook := start(t, cfg)
-	awaitReady(t, s)
-	leader := clusterNode{s, clientOf(t, s)}
+	leader := embedtest.StartAll(t, cfg)[0]
 	addLearner(t, leader, dir, 2)
 	began := time.Now()
-	learner, _ := start(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
-	testaid.AwaitLog(t, hook, "the snapshot for the node is damaged", 1)
-	testaid.Eventually(t, "the leader counts its damaged value", func() bool { return s.store(t).DamagedValues() == 1 })
+	learner := embedtest.Start(t, embedtest.Joining(dir, 2, 1, 2))
+	testaid.AwaitLog(t, leader.Log, "the snapshot for the node is damaged", 1)
+	store, err := leader.Owner.Serving(ctx)
+	testaid.Must(t, err)
+	testaid.Eventually(t, "the leader counts its damaged value", func() bool { return store.DamagedValues() == 1 })
 	for range 50 { // many heartbeats, each of which could start a transfer
-		leader.write(t, "other")
+		write(t, leader, "other")
 	}
-	if sent := testaid.CountLog(hook, `msg="sending a snapshot"`); sent > 1+int(time.Since(began)/(10*time.Second)) {
+	if sent := testaid.CountLog(leader.Log, `msg="sending a snapshot"`); sent > 1+int(time.Since(began)/(10*time.Second)) {
 		t.Errorf("%d snapshots were sent in %v", sent, time.Since(began))
 	}
 
-	put, err := leader.client.Put(ctx, "k", "new")
+	put, err := leader.Client().Put(ctx, "k", "new")
 	testaid.Must(t, err)
-	_, err = leader.client.Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
+	_, err = leader.Client().Compact(ctx, put.Header.Revision, clientv3.WithCompactPhysical())
 	testaid.Must(t, err)
 	nodetest.CloseNodes(t, leader)
-	readyNodes(t, cfg)
-	awaitReady(t, learner)
+	embedtest.StartAll(t, cfg)
+	learner.AwaitReady()
 }
 
 // TestDamagedLeaderSwitch: only damage in the leader's own data moves the leadership, and only if that is allowed.
@@ -398,8 +388,8 @@ func TestDamagedLeaderSwitch(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
-	nodes := startNodes(t, dir)
-	nodes[0].write(t, "k")
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	write(t, nodes[0], "k")
 	sameHash(ctx, t, nodes)
 	const damaged = 1
 	for i, c := range []struct {
@@ -411,23 +401,16 @@ func TestDamagedLeaderSwitch(t *testing.T) {
 		if i == 0 {
 			damageValue(t, filepath.Join(dir, fmt.Sprint("n", damaged+1)), "k")
 		}
-		hooks := make([]*test.Hook, len(nodes))
-		for n := range nodes {
-			cfg := nodeConfig(dir, n+1, embed.ClusterStateNew, 1, 2, 3)
-			cfg.DisableActions = []string{c.disabled}
-			var s *testServer
-			s, hooks[n] = start(t, cfg)
-			nodes[n] = clusterNode{s, clientOf(t, s)}
-		}
+		nodes = embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) { cfg.DisableActions = []string{c.disabled} })...)
 		testaid.Eventually(t, "the chosen node compares the data as the leader", func() bool {
-			leader, _ := leaderAmong(t, nodes)
-			if leader.testServer != nodes[c.leader].testServer {
-				_, _ = leader.client.MoveLeader(ctx, nodes[c.leader].id)
+			leader, _ := embedtest.Leader(t, nodes...)
+			if leader != nodes[c.leader] {
+				_, _ = leader.Client().MoveLeader(ctx, nodes[c.leader].ID)
 				return false
 			}
-			return leader.node.Compare(ctx) == nil
+			return leader.Member.Compare(ctx) == nil
 		})
-		if moved := testaid.CountLog(hooks[c.leader], "action=damaged_leader") > 0; moved != c.moves {
+		if moved := testaid.CountLog(nodes[c.leader].Log, "action=damaged_leader") > 0; moved != c.moves {
 			t.Errorf("%+v: the leadership has moved: %v", c, moved)
 		}
 	}
@@ -438,23 +421,23 @@ func TestDamagedLeaderHandsOver(t *testing.T) {
 	t.Parallel()
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	cfg := ranAlone(t, dir)
-	first := readyNodes(t, cfg)[0]
+	first := embedtest.StartAll(t, cfg)[0]
 	id := addLearner(t, first, dir, 2)
-	second := readyNodes(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))[0]
+	second := embedtest.StartAll(t, embedtest.Joining(dir, 2, 1, 2))[0]
 	testaid.Eventually(t, "the learner is promoted", func() bool {
-		_, err := first.client.MemberPromote(ctx, id)
+		_, err := first.Client().MemberPromote(ctx, id)
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotLearner)
 	})
 	nodetest.CloseNodes(t, first)
 	damageValue(t, cfg.DataDir, "k")
-	first = readyNodes(t, cfg)[0]
+	first = embedtest.StartAll(t, cfg)[0]
 	addLearner(t, first, dir, 3)
 	testaid.Eventually(t, "the damaged node leads", func() bool {
-		_, _ = second.client.MoveLeader(ctx, first.id)
-		return raftOf(first.testServer).Status().Leads
+		_, _ = second.Client().MoveLeader(ctx, first.ID)
+		return first.Raft().Leads
 	})
-	third := readyNodes(t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3))[0]
-	if got, err := third.client.Get(ctx, "k", clientv3.WithSerializable()); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
+	third := embedtest.StartAll(t, embedtest.Joining(dir, 3, 1, 2, 3))[0]
+	if got, err := third.Client().Get(ctx, "k", clientv3.WithSerializable()); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
 		t.Errorf("the new node has %v, %v", got, err)
 	}
 }
@@ -465,9 +448,9 @@ func TestInitialCorruptCheck(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	nodes := startNodes(t, dir)
-	_, follower := leaderAmong(t, nodes)
-	if _, err := follower.client.Put(testaid.Context(t), "k", "1"); err != nil {
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	_, follower := embedtest.Leader(t, nodes...)
+	if _, err := follower.Client().Put(testaid.Context(t), "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
 	sameHash(testaid.Context(t), t, nodes)
@@ -478,16 +461,14 @@ func TestInitialCorruptCheck(t *testing.T) {
 	}
 	changeBehind(t, filepath.Join(dir, "n2"))
 	checked := func(i int) embed.Config {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+		cfg := embedtest.Config(dir, i, 1, 2, 3)
 		cfg.Cluster.InitialCorruptCheck = true
 		return cfg
 	}
-	nodes[0], nodes[2] = startNode(t, checked(1)), startNode(t, checked(3))
-	leaderAmong(t, []clusterNode{nodes[0], nodes[2]})
-	other, err := launch(t.Context(), checked(2))
-	if err != nil {
-		t.Fatal(err)
-	}
+	nodes[0], nodes[2] = embedtest.Start(t, checked(1)), embedtest.Start(t, checked(3))
+	embedtest.Leader(t, nodes[0], nodes[2])
+	other := embedtest.New(t, checked(2))
+	testaid.Must(t, other.Launch(t.Context()))
 	select {
 	case <-other.Done():
 	case <-time.After(time.Minute):
@@ -497,7 +478,7 @@ func TestInitialCorruptCheck(t *testing.T) {
 	if err := other.Err(); err == nil || !strings.Contains(err.Error(), "InitialCorruptCheck: this node's data differs from that of the other nodes") {
 		t.Errorf("it ended with %v", err)
 	}
-	for _, n := range []clusterNode{nodes[0], nodes[2]} {
+	for _, n := range []*embedtest.Node{nodes[0], nodes[2]} {
 		if err := n.Err(); err != nil {
 			t.Errorf("a node with the data of most ended: %v", err)
 		}
@@ -507,15 +488,13 @@ func TestInitialCorruptCheck(t *testing.T) {
 	if err := errors.Join(nodes[0].Close(), nodes[2].Close()); err != nil {
 		t.Fatal(err)
 	}
-	pair := []clusterNode{startNode(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2, 3)), startNode(t, nodeConfig(dir, 3, embed.ClusterStateNew, 1, 2, 3))}
-	leaderAmong(t, pair)
+	pair := []*embedtest.Node{embedtest.Start(t, embedtest.Config(dir, 2, 1, 2, 3)), embedtest.Start(t, embedtest.Config(dir, 3, 1, 2, 3))}
+	embedtest.Leader(t, pair...)
 	if err := pair[1].Close(); err != nil {
 		t.Fatal(err)
 	}
-	sound, err := launch(t.Context(), checked(3))
-	if err != nil {
-		t.Fatal(err)
-	}
+	sound := embedtest.New(t, checked(3))
+	testaid.Must(t, sound.Launch(t.Context()))
 	select {
 	case <-sound.Done():
 	case <-time.After(time.Minute):
@@ -532,9 +511,9 @@ func TestCheckRaftLog(t *testing.T) {
 	t.Parallel()
 	var configs []embed.Config
 	for range 2 {
-		cfg := nodeConfig(testaid.ShortDir(t), 1, embed.ClusterStateNew, 1)
-		n := readyNodes(t, cfg)[0]
-		n.write(t, "k")
+		cfg := embedtest.Config(testaid.ShortDir(t), 1, 1)
+		n := embedtest.StartAll(t, cfg)[0]
+		write(t, n, "k")
 		nodetest.CloseNodes(t, n)
 		configs = append(configs, cfg)
 	}
@@ -556,9 +535,9 @@ func TestCheckRaftLog(t *testing.T) {
 	if found := problems(t, own); !strings.Contains(found, "has been truncated") {
 		t.Errorf("with a truncated Raft log check finds %q", found)
 	}
-	s, hook := start(t, configs[0])
-	testaid.AwaitLine(t, hook, "has been truncated")
-	awaitReady(t, s)
+	s := embedtest.Start(t, configs[0])
+	testaid.AwaitLine(t, s.Log, "has been truncated")
+	s.AwaitReady()
 	testaid.Must(t, s.Close())
 	if found := problems(t, own); found != "" {
 		t.Errorf("after a start check finds %s", found)
@@ -569,20 +548,18 @@ func TestCheckRaftLog(t *testing.T) {
 func TestNotReadyWithOtherData(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "k")
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "k")
 	sameHash(testaid.Context(t), t, nodes)
 	nodetest.CloseNodes(t, nodes...)
 	changeBehind(t, configs[2].DataDir)
 	for i := range configs {
 		configs[i].Cluster.InitialCorruptCheck = true
 	}
-	readyNodes(t, configs[:2]...)
-	logger, _ := test.NewNullLogger()
-	configs[2].Logger = logrus.NewEntry(logger)
-	s, err := launch(t.Context(), configs[2])
-	testaid.Must(t, err)
+	embedtest.StartAll(t, configs[:2]...)
+	s := embedtest.New(t, configs[2])
+	testaid.Must(t, s.Launch(t.Context()))
 	defer s.Close()
 	select {
 	case <-s.Done():

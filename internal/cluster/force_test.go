@@ -26,10 +26,10 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/layout"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/embed"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -37,21 +37,21 @@ import (
 // that retries while all are down must not succeed either.
 func TestForceRefused(t *testing.T) {
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[0])
-	nodes[1].write(t, "acknowledged")
+	write(t, nodes[1], "acknowledged")
 	nodetest.CloseNodes(t, nodes[2])
 	refusedStart(t, forced(configs[0]), "has a majority without forcing (running: n2 at")
 	nodetest.CloseNodes(t, nodes[1])
-	nodes = readyNodes(t, forced(configs[0]), configs[1], configs[2])
-	nodes[0].hasAll(t, 3, "acknowledged")
+	nodes = embedtest.StartAll(t, forced(configs[0]), configs[1], configs[2])
+	hasAll(t, nodes[0], 3, "acknowledged")
 
 	// A start without the flag, as advised, makes it usable again.
 	nodetest.CloseNodes(t, nodes[0])
-	nodes[0] = readyNodes(t, configs[0])[0]
+	nodes[0] = embedtest.StartAll(t, configs[0])[0]
 	nodetest.CloseNodes(t, nodes...)
-	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
+	hasAll(t, embedtest.StartAll(t, forced(configs[0]))[0], 1, "acknowledged")
 }
 
 // TestForceLeftOn goes through two disasters and a power cut with the flag set all along.
@@ -59,41 +59,41 @@ func TestForceLeftOn(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "first")
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "first")
 	nodetest.CloseNodes(t, nodes...)
-	survivor := readyNodes(t, forced(configs[0]))[0]
-	survivor.hasAll(t, 1, "first")
+	survivor := embedtest.StartAll(t, forced(configs[0]))[0]
+	hasAll(t, survivor, 1, "first")
 
 	// The old nodes cannot be forced as well; they stop, and keep their data.
 	refusedStart(t, forced(configs[1]), "running: n1 at")
-	if back, _ := start(t, configs[2]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
+	if back := embedtest.Start(t, configs[2]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
 		t.Errorf("an old node ends with %v", back.Err())
 	}
 
-	if _, err := survivor.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p4"}); err != nil {
+	if _, err := survivor.Client().MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p4"}); err != nil {
 		t.Fatal(err)
 	}
-	joining := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 4)
+	joining := embedtest.Joining(dir, 4, 1, 4)
 	refusedStart(t, forced(joining), "for a new node, remove the flag")
-	joined := readyNodes(t, joining)[0]
-	joined.write(t, "second")
+	joined := embedtest.StartAll(t, joining)[0]
+	write(t, joined, "second")
 	nodetest.CloseNodes(t, joined, survivor)
 
-	s, hook := start(t, forced(configs[0]))
-	joined = readyNodes(t, joining)[0]
-	joined.hasAll(t, 2, "first", "second")
-	nodetest.CloseNodes(t, joined, clusterNode{testServer: s})
+	s := embedtest.Start(t, forced(configs[0]))
+	joined = embedtest.StartAll(t, joining)[0]
+	hasAll(t, joined, 2, "first", "second")
+	nodetest.CloseNodes(t, joined, s)
 
-	advice := regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(testaid.AwaitLine(t, hook, "--force-new-cluster is ignored"))
+	advice := regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(testaid.AwaitLine(t, s.Log, "--force-new-cluster is ignored"))
 	if err := os.Remove(advice[1]); err != nil {
 		t.Fatal(err)
 	}
-	survivor = readyNodes(t, forced(configs[0]))[0]
-	survivor.hasAll(t, 1, "first", "second")
+	survivor = embedtest.StartAll(t, forced(configs[0]))[0]
+	hasAll(t, survivor, 1, "first", "second")
 	nodetest.CloseNodes(t, survivor)
-	readyNodes(t, forced(configs[2]))[0].hasAll(t, 1) // its data is still usable
+	hasAll(t, embedtest.StartAll(t, forced(configs[2]))[0], 1) // its data is still usable
 }
 
 // TestForceBesideStartingNode: a node that listens and does not answer yet may be forced too.
@@ -101,8 +101,8 @@ func TestForceBesideStartingNode(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
+	configs := embedtest.Configs(dir, 3)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, configs...)...)
 	starting, err := net.Listen("unix", filepath.Join(dir, "p2"))
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestForceBesideStartingNode(t *testing.T) {
 	if err := os.Remove(regexp.MustCompile(`delete (\S+),`).FindStringSubmatch(refusal)[1]); err != nil {
 		t.Fatal(err)
 	}
-	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1)
+	hasAll(t, embedtest.StartAll(t, forced(configs[0]))[0], 1)
 }
 
 // TestForceBesideEarlierNode: a node that was forced a moment earlier sees this one, refuses
@@ -126,8 +126,8 @@ func TestForceBesideEarlierNode(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
+	configs := embedtest.Configs(dir, 3)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, configs...)...)
 	earlier, err := net.Listen("unix", filepath.Join(dir, "p2"))
 	if err != nil {
 		t.Fatal(err)
@@ -155,13 +155,13 @@ func TestForceWithBadCertificate(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	configs := configsOf(dir)
+	configs := embedtest.Configs(dir, 3)
 	for i := range configs {
-		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i] = embedtest.WithPeerTLS(t, configs[i], ca, dir)
 	}
-	nodes := readyNodes(t, configs...)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "acknowledged")
+	write(t, nodes[0], "acknowledged")
 	ca.IssueAs(t, dir, "n3", func(c *x509.Certificate) {
 		c.DNSNames, c.NotBefore, c.NotAfter = []string{"localhost"}, time.Now().Add(-2*time.Hour), time.Now().Add(-time.Hour)
 	})
@@ -169,7 +169,7 @@ func TestForceWithBadCertificate(t *testing.T) {
 		t.Errorf("the refusal does not name the TLS error: %s", refusal)
 	}
 	ca.IssueAs(t, dir, "n3", func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
-	readyNodes(t, configs[2])[0].hasAll(t, 3, "acknowledged")
+	hasAll(t, embedtest.StartAll(t, configs[2])[0], 3, "acknowledged")
 }
 
 // TestForceRejectedNode: members that deny access are running, and the flag is disarmed.
@@ -177,28 +177,28 @@ func TestForceRejectedNode(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2), ca, dir)
-	second := withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2), ca, dir)
+	first := embedtest.WithPeerTLS(t, embedtest.Config(dir, 1, 1, 2), ca, dir)
+	second := embedtest.WithPeerTLS(t, embedtest.Config(dir, 2, 1, 2), ca, dir)
 	first.BcryptCost, second.BcryptCost = 4, 4
-	nodes := readyNodes(t, first, second)
-	etcdtest.EnableUsers(t, nodes[0].client)
+	nodes := embedtest.StartAll(t, first, second)
+	etcdtest.EnableUsers(t, nodes[0].Client())
 	nodetest.CloseNodes(t, nodes...)
-	alone := readyNodes(t, forced(first))[0]
+	alone := embedtest.StartAll(t, forced(first))[0]
 	// All unix sockets have one host name, so this stands for a host that left the cluster.
 	ca.IssueAs(t, dir, "n2", func(c *x509.Certificate) { c.DNSNames = []string{"gone"} })
 	refusedStart(t, forced(second), "the cluster is running and rejects this node")
 	nodetest.CloseNodes(t, alone)
-	retried, hook := start(t, forced(second))
-	testaid.AwaitLine(t, hook, "--force-new-cluster is ignored")
-	nodetest.CloseNodes(t, clusterNode{testServer: retried})
+	retried := embedtest.Start(t, forced(second))
+	testaid.AwaitLine(t, retried.Log, "--force-new-cluster is ignored")
+	nodetest.CloseNodes(t, retried)
 
-	root := etcdtest.Connect(t, clientv3.Config{Endpoints: readyNodes(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
+	root := etcdtest.Connect(t, clientv3.Config{Endpoints: embedtest.StartAll(t, first)[0].Endpoints(), Username: "root", Password: "pw"})
 	if _, err := root.MemberAdd(testaid.Context(t), []string{"unixs://" + dir + "/p2"}); err != nil {
 		t.Fatal(err)
 	}
-	second = withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir)
+	second = embedtest.WithPeerTLS(t, embedtest.Joining(dir, 2, 1, 2), ca, dir)
 	second.DataDir += "-empty"
-	readyNodes(t, second)
+	embedtest.StartAll(t, second)
 }
 
 // TestForcedTooEarly: a node with more writes comes back after another was forced. check shows
@@ -207,15 +207,15 @@ func TestForcedTooEarly(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "acked")
+	write(t, nodes[0], "acked")
 	nodetest.CloseNodes(t, nodes[:2]...)
 	lagging, err := raftlog.Inspect(configs[2].DataDir)
 	testaid.Must(t, err)
 	for range 2 { // forcing again keeps the numbers
-		nodetest.CloseNodes(t, readyNodes(t, forced(configs[2]))...)
+		nodetest.CloseNodes(t, embedtest.StartAll(t, forced(configs[2]))...)
 		testaid.Must(t, os.Remove(filepath.Join(configs[2].DataDir, "raft", "force-new-cluster.used")))
 		want := fmt.Sprintf("forced at entry %d of term %d", lagging.Last, lagging.LastTerm)
 		if got := notes(t, configs[2].DataDir); !strings.Contains(got, want) {
@@ -227,21 +227,21 @@ func TestForcedTooEarly(t *testing.T) {
 	if back.Forced || slices.Compare([]uint64{back.LastTerm, back.Last}, []uint64{lagging.LastTerm, lagging.Last}) <= 0 {
 		t.Fatalf("the comparison does not choose the node with the write: %+v against %+v", back, lagging)
 	}
-	survivor := readyNodes(t, forced(configs[0]))[0]
-	survivor.write(t, "new")
+	survivor := embedtest.StartAll(t, forced(configs[0]))[0]
+	write(t, survivor, "new")
 	nodetest.CloseNodes(t, survivor)
 
-	old := startNode(t, configs[1]) // it cannot reach the forced node
-	if got, err := old.client.Get(testaid.Context(t), "new", clientv3.WithSerializable()); err != nil || got.Count != 0 {
+	old := embedtest.Start(t, configs[1]) // it cannot reach the forced node
+	if got, err := old.Client().Get(testaid.Context(t), "new", clientv3.WithSerializable()); err != nil || got.Count != 0 {
 		t.Fatalf("the old node answers %v, %v", got, err)
 	}
 	nodetest.CloseNodes(t, old)
 	testaid.Must(t, os.Rename(configs[1].DataDir, dir+"/old"))
-	survivor = readyNodes(t, configs[0])[0]
-	_, err = survivor.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"})
+	survivor = embedtest.StartAll(t, configs[0])[0]
+	_, err = survivor.Client().MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"})
 	testaid.Must(t, err)
-	joined := readyNodes(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))[0]
-	joined.hasAll(t, 2, "acked", "new")
+	joined := embedtest.StartAll(t, embedtest.Joining(dir, 2, 1, 2))[0]
+	hasAll(t, joined, 2, "acked", "new")
 	nodetest.CloseNodes(t, joined, survivor)
 }
 
@@ -250,13 +250,13 @@ func TestForcedTooEarly(t *testing.T) {
 func TestRemovedByForce(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "acked")
+	write(t, nodes[0], "acked")
 	nodetest.CloseNodes(t, nodes[:2]...)
-	survivor := readyNodes(t, forced(configs[2]))[0]
-	lost := startNode(t, configs[0])
+	survivor := embedtest.StartAll(t, forced(configs[2]))[0]
+	lost := embedtest.Start(t, configs[0])
 	testaid.Eventually(t, "the lost node is removed", func() bool { return layout.Inspect(configs[0].DataDir).Removed })
 	_ = lost.Close() // reports the removal
 	nodetest.CloseNodes(t, survivor)
@@ -271,8 +271,8 @@ func TestRemovedByForce(t *testing.T) {
 	if slices.Compare([]uint64{removed.LastTerm, removed.Last}, []uint64{kept.ForcedTerm, kept.ForcedEntry}) <= 0 {
 		t.Fatalf("the comparison does not show the newer write: %+v against %+v", removed, kept)
 	}
-	rescued := readyNodes(t, forced(configs[0]))[0]
-	rescued.hasAll(t, 1, "acked")
+	rescued := embedtest.StartAll(t, forced(configs[0]))[0]
+	hasAll(t, rescued, 1, "acked")
 	nodetest.CloseNodes(t, rescued)
 }
 
@@ -282,20 +282,20 @@ func TestForceStopsUnknownLearner(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[0])
-	nodes[1].write(t, "lost")
+	write(t, nodes[1], "lost")
 	testaid.Eventually(t, "the learner to be added", func() bool {
-		_, err := nodes[1].client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p4"})
+		_, err := nodes[1].Client().MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p4"})
 		return err == nil || errors.Is(err, rpctypes.ErrPeerURLExist)
 	})
-	learner := nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4)
-	nodetest.CloseNodes(t, readyNodes(t, learner)[0], nodes[1], nodes[2])
+	learner := embedtest.Joining(dir, 4, 1, 2, 3, 4)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, learner)[0], nodes[1], nodes[2])
 
-	survivor := readyNodes(t, forced(configs[0]))[0]
-	survivor.write(t, "acknowledged")
-	old, _ := start(t, learner)
+	survivor := embedtest.StartAll(t, forced(configs[0]))[0]
+	write(t, survivor, "acknowledged")
+	old := embedtest.Start(t, learner)
 	select {
 	case <-old.Done():
 	case <-testaid.Context(t).Done():
@@ -304,6 +304,6 @@ func TestForceStopsUnknownLearner(t *testing.T) {
 	if err := old.Wait(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the learner ends with %v", err)
 	}
-	survivor.hasAll(t, 1, "acknowledged")
+	hasAll(t, survivor, 1, "acknowledged")
 	refusedStart(t, forced(configs[1]), "keep this data directory: if another node was forced, it may hold the only copy of acknowledged writes")
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -20,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/health/probe"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -30,16 +30,16 @@ import (
 func TestRefoundedCluster(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
-	nodes[2].write(t, "old")
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[2], "old")
 	nodetest.CloseNodes(t, nodes...)
 	if err := errors.Join(os.RemoveAll(configs[0].DataDir), os.RemoveAll(configs[1].DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	empty := readyNodes(t, configs[:2]...)
+	empty := embedtest.StartAll(t, configs[:2]...)
 	for range 10 {
-		empty[0].write(t, "new")
+		write(t, empty[0], "new")
 	}
 
 	survivor := startRefused(t, configs[2])
@@ -54,36 +54,28 @@ func TestRefoundedCluster(t *testing.T) {
 		t.Error("the survivor has joined the other cluster")
 	default:
 	}
-	nodetest.CloseNodes(t, clusterNode{testServer: survivor})
+	nodetest.CloseNodes(t, survivor)
 
 	configs[2].Cluster.ForceNewCluster = true
-	logger, hook := test.NewNullLogger()
-	configs[2].Logger = logrus.NewEntry(logger)
-	forced, err := launch(t.Context(), configs[2])
-	if err != nil {
-		t.Fatal(err)
-	}
+	forced := embedtest.New(t, configs[2])
+	testaid.Must(t, forced.Launch(t.Context()))
 	defer forced.Close()
-	awaitReady(t, forced)
-	testaid.AwaitLine(t, hook, "never start the other nodes again")
-	got, err := clientOf(t, forced).Get(testaid.Context(t), "", clientv3.WithPrefix())
+	forced.AwaitReady()
+	testaid.AwaitLine(t, forced.Log, "never start the other nodes again")
+	got, err := forced.Client().Get(testaid.Context(t), "", clientv3.WithPrefix())
 	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Key) != "old" {
 		t.Errorf("the survivor has %v, %v", got, err)
 	}
 }
 
 // startRefused starts a node and waits until it reports a node with another history.
-func startRefused(t *testing.T, cfg embed.Config) *testServer {
+func startRefused(t *testing.T, cfg embed.Config) *embedtest.Node {
 	t.Helper()
-	logger, hook := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	s, err := launch(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := embedtest.New(t, cfg)
+	testaid.Must(t, s.Launch(t.Context()))
 	t.Cleanup(func() { _ = s.Close() })
 	for ctx := testaid.Context(t); ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
+		for _, e := range s.Log.AllEntries() {
 			if err, ok := e.Data[logrus.ErrorKey].(error); ok && strings.Contains(err.Error(), "Nodes that started empty") {
 				return s
 			}
@@ -97,38 +89,38 @@ func startRefused(t *testing.T, cfg embed.Config) *testServer {
 func TestReplacedNodeRestarts(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
-	status, err := nodes[2].client.Status(testaid.Context(t), configs[2].ListenClientURLs[0])
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
+	status, err := nodes[2].Client().Status(testaid.Context(t), configs[2].ListenClientURLs[0])
 	if err != nil {
 		t.Fatal(err)
 	}
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "k")
-	if _, err := nodes[0].client.MemberRemove(testaid.Context(t), status.Header.MemberId); err != nil {
+	write(t, nodes[0], "k")
+	if _, err := nodes[0].Client().MemberRemove(testaid.Context(t), status.Header.MemberId); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nodes[0].client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"}); err != nil {
+	if _, err := nodes[0].Client().MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.RemoveAll(configs[2].DataDir); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.CloseNodes(t, readyNodes(t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3))...)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, embedtest.Joining(dir, 3, 1, 2, 3))...)
 
-	again := readyNodes(t, configs[2])[0]
-	if got, err := again.client.Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
+	again := embedtest.StartAll(t, configs[2])[0]
+	if got, err := again.Client().Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
 		t.Errorf("%v, %v", got, err)
 	}
 	nodetest.CloseNodes(t, again, nodes[0], nodes[1])
 }
 
 // awaitProblem asks the servers for their status until it has a problem with the code.
-func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Report {
+func awaitProblem(t *testing.T, code string, servers ...*embedtest.Node) *health.Report {
 	t.Helper()
 	p := probe.Prober{Timeout: time.Minute}
 	for _, s := range servers {
-		p.Config.Endpoints = append(p.Config.Endpoints, clientOf(t, s).Endpoints()[0])
+		p.Config.Endpoints = append(p.Config.Endpoints, s.Client().Endpoints()[0])
 	}
 	ctx, tick := testaid.Context(t), time.Tick(100*time.Millisecond)
 	for {
@@ -148,18 +140,18 @@ func awaitProblem(t *testing.T, code string, servers ...*testServer) *health.Rep
 func TestStatusOfOtherHistory(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "real")
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "real")
 	nodetest.CloseNodes(t, nodes...)
 	for _, cfg := range configs[1:] {
 		if err := os.RemoveAll(cfg.DataDir); err != nil {
 			t.Fatal(err)
 		}
 	}
-	nodes = readyNodes(t, configs[1:]...)
-	start(t, configs[0])
-	if text := awaitProblem(t, "other-history", nodes[0].testServer).Text(); testaid.Says(t, text, "caught up") {
+	nodes = embedtest.StartAll(t, configs[1:]...)
+	embedtest.Start(t, configs[0])
+	if text := awaitProblem(t, "other-history", nodes[0]).Text(); testaid.Says(t, text, "caught up") {
 		t.Errorf("the status advises waiting:\n%s", text)
 	}
 }
@@ -169,12 +161,12 @@ func TestStatusOfForcedBesideOld(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
-	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
+	configs := embedtest.Configs(dir, 3)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, configs...)...)
+	moved := embedtest.Config(dir, 5, 5)
 	moved.DataDir = configs[0].DataDir
-	alone := readyNodes(t, forced(moved))[0].testServer
-	old := readyNodes(t, configs[1:]...)[0].testServer
+	alone := embedtest.StartAll(t, forced(moved))[0]
+	old := embedtest.StartAll(t, configs[1:]...)[0]
 	awaitProblem(t, "other-cluster", alone, old)
 	awaitProblem(t, "other-cluster", old, alone)
 }
@@ -184,11 +176,11 @@ func TestStatusOfForcedBesideOld(t *testing.T) {
 func TestStranger(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2)
-	_, hook := start(t, cfg)
-	stranger := nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2)
+	cfg := embedtest.Config(dir, 1, 1, 2)
+	hook := embedtest.Start(t, cfg).Log
+	stranger := embedtest.Config(dir, 2, 1, 2)
 	stranger.Cluster.InitialClusterToken = "another"
-	start(t, stranger)
+	embedtest.Start(t, stranger)
 	refused := func(e *logrus.Entry) bool {
 		err, _ := e.Data[logrus.ErrorKey].(error)
 		return err != nil && strings.Contains(err.Error(), "the node at that address answers: this node belongs to cluster") &&
@@ -217,13 +209,13 @@ func TestWipedFirstNode(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	first, second := nodeConfig(dir, 1, embed.ClusterStateNew, 1), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
-	nodes := readyNodes(t, first)
-	if _, err := nodes[0].client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
+	first, second := embedtest.Config(dir, 1, 1), embedtest.Joining(dir, 2, 1, 2)
+	nodes := embedtest.StartAll(t, first)
+	if _, err := nodes[0].Client().MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
 		t.Fatal(err)
 	}
-	nodes = append(nodes, readyNodes(t, second)...)
-	nodes[1].write(t, "k")
+	nodes = append(nodes, embedtest.StartAll(t, second)...)
+	write(t, nodes[1], "k")
 	nodetest.CloseNodes(t, nodes...)
 	if err := os.Rename(first.DataDir, dir+"/unmounted"); err != nil {
 		t.Fatal(err)
@@ -233,14 +225,10 @@ func TestWipedFirstNode(t *testing.T) {
 	guarded.Cluster.InitialClusterState = embed.ClusterStateExisting
 	refusedStart(t, guarded, "names no other node")
 
-	logger, _ := test.NewNullLogger()
-	first.Logger = logrus.NewEntry(logger)
-	empty, err := launch(t.Context(), first)
-	if err != nil {
-		t.Fatal(err)
-	}
+	empty := embedtest.New(t, first)
+	testaid.Must(t, empty.Launch(t.Context()))
 	defer empty.Close()
-	awaitReady(t, empty)
+	empty.AwaitReady()
 	conn, err := grpc.NewClient("unix://"+dir+"/p1", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -249,7 +237,7 @@ func TestWipedFirstNode(t *testing.T) {
 	if _, err := pb.NewKVClient(conn).Put(testaid.Context(t), &pb.PutRequest{Key: []byte("lost")}); status.Code(err) != codes.Unavailable {
 		t.Errorf("a write on the peer port: %v", err)
 	}
-	other := startNode(t, second)
+	other := embedtest.Start(t, second)
 	select {
 	case <-empty.Done():
 	case <-testaid.Context(t).Done():
@@ -262,10 +250,10 @@ func TestWipedFirstNode(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(first.DataDir), os.Rename(dir+"/unmounted", first.DataDir)); err != nil {
 		t.Fatal(err)
 	}
-	back := readyNodes(t, guarded)[0]
-	awaitReady(t, other.testServer)
-	for _, n := range []clusterNode{back, other} {
-		if got, err := n.client.Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
+	back := embedtest.StartAll(t, guarded)[0]
+	other.AwaitReady()
+	for _, n := range []*embedtest.Node{back, other} {
+		if got, err := n.Client().Get(testaid.Context(t), "k"); err != nil || got.Count != 1 {
 			t.Errorf("%v, %v", got, err)
 		}
 	}

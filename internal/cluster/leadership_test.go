@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sirupsen/logrus/hooks/test"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -27,20 +27,13 @@ func TestHandOver(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	const election = 10 * time.Second
-	dir := testaid.ShortDir(t)
-	var nodes []clusterNode
-	hooks := make(map[*testServer]*test.Hook)
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
-		cfg.Cluster.ElectionTimeout = election
-		s, hook := start(t, cfg)
-		nodes, hooks[s] = append(nodes, clusterNode{s, clientOf(t, s)}), hook
-	}
-	leader, follower := leaderAmong(t, nodes)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3, func(cfg *embed.Config) { cfg.Cluster.ElectionTimeout = election })
+	nodes := embedtest.StartAll(t, configs...)
+	leader, follower := embedtest.Leader(t, nodes...)
 	for _, n := range nodes { // one that has a change of the members to apply does not take the leadership
-		etcdtest.AwaitNames(t.Context(), t, n.client, len(nodes))
+		etcdtest.AwaitNames(t.Context(), t, n.Client(), len(nodes))
 	}
-	term := raftOf(leader.testServer).Status().Term
+	term := leader.Raft().Term
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -48,7 +41,7 @@ func TestHandOver(t *testing.T) {
 	go func() {
 		defer close(acknowledged)
 		for i := 0; ctx.Err() == nil; i++ {
-			if _, err := follower.client.Put(ctx, fmt.Sprint("k", i), "v"); err == nil { // some may be refused meanwhile
+			if _, err := follower.Client().Put(ctx, fmt.Sprint("k", i), "v"); err == nil { // some may be refused meanwhile
 				acknowledged <- time.Now()
 			}
 		}
@@ -62,7 +55,7 @@ func TestHandOver(t *testing.T) {
 			t.Fatal("no more writes")
 		}
 		longest, last = max(longest, at.Sub(last)), at
-		if raftOf(follower.testServer).Status().Term > term {
+		if follower.Raft().Term > term {
 			moved++
 		}
 	}
@@ -73,10 +66,10 @@ func TestHandOver(t *testing.T) {
 	}
 	for _, n := range nodes {
 		// The third node may see the old leader exit before it hears of the new one.
-		if n.testServer != leader.testServer && !raftOf(n.testServer).Status().Leads {
+		if n != leader && !n.Raft().Leads {
 			continue
 		}
-		for _, e := range hooks[n.testServer].AllEntries() {
+		for _, e := range n.Log.AllEntries() {
 			if testaid.Says(t, e.Message, "the leader has stopped") || testaid.Says(t, e.Message, "handing over the leadership failed") {
 				t.Errorf("the old or the new leader says %q", e.Message)
 			}
@@ -90,19 +83,19 @@ func TestHandOver(t *testing.T) {
 func TestLeaderIsMissed(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	nodes := startNodes(t, testaid.ShortDir(t))
-	leader, left := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	leader, left := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	lease, err := leader.client.Grant(ctx, 100)
+	lease, err := leader.Client().Grant(ctx, 100)
 	if err != nil {
 		t.Fatal(err)
 	}
 	required := clientv3.WithRequireLeader(ctx)
-	watched, others := left.client.Watch(required, "k", clientv3.WithCreatedNotify()), left.client.Watch(ctx, "k", clientv3.WithCreatedNotify())
+	watched, others := left.Client().Watch(required, "k", clientv3.WithCreatedNotify()), left.Client().Watch(ctx, "k", clientv3.WithCreatedNotify())
 	<-watched
 	<-others
-	kept, err := left.client.KeepAlive(required, lease.ID)
+	kept, err := left.Client().KeepAlive(required, lease.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +103,7 @@ func TestLeaderIsMissed(t *testing.T) {
 	closed, led := make(chan struct{}), make(chan time.Time, 1)
 	go func() { led <- lastLed(left, closed) }()
 	for _, n := range nodes {
-		if n.testServer != left.testServer {
+		if n != left {
 			_ = n.Close() // the last of them cannot hand over
 		}
 	}
@@ -125,11 +118,11 @@ func TestLeaderIsMissed(t *testing.T) {
 	if _, err := pb.NewKVClient(conn).Put(required, &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) || time.Since(began) > 5*time.Second { // others wait for 7
 		t.Errorf("Put that requires a leader: %v after %v", err, time.Since(began))
 	}
-	if _, err := left.client.Get(ctx, "k", clientv3.WithSerializable()); err != nil {
+	if _, err := left.Client().Get(ctx, "k", clientv3.WithSerializable()); err != nil {
 		t.Errorf("Get: %v", err)
 	}
 	resp := <-watched
-	patience := 3 * left.cfg.Cluster.ElectionTimeout
+	patience := 3 * left.Config.Cluster.ElectionTimeout
 	if took := time.Since(missed); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) || took < patience {
 		t.Errorf("the watch ended after %v with %v, want no leader after %v", took, resp.Err(), patience)
 	}
@@ -144,7 +137,7 @@ func TestLeaderIsMissed(t *testing.T) {
 
 // lastLed waits until closed is closed and n has no leader. It returns the last time at which
 // n had one.
-func lastLed(n clusterNode, closed <-chan struct{}) (last time.Time) {
+func lastLed(n *embedtest.Node, closed <-chan struct{}) (last time.Time) {
 	for over := false; ; time.Sleep(time.Millisecond) {
 		select {
 		case <-closed:
@@ -152,7 +145,7 @@ func lastLed(n clusterNode, closed <-chan struct{}) (last time.Time) {
 		default:
 		}
 		now := time.Now() // it is lost after this, if there is one
-		if raftOf(n.testServer).Status().Leader != 0 {
+		if n.Raft().Leader != 0 {
 			last = now
 		} else if over {
 			return last
@@ -164,23 +157,23 @@ func lastLed(n clusterNode, closed <-chan struct{}) (last time.Time) {
 // how far it is.
 func TestClusterMetrics(t *testing.T) {
 	t.Parallel()
-	nodes := startNodes(t, testaid.ShortDir(t))
-	leader, follower := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	leader, follower := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	before := nodeMetrics(t, follower)
 	value := make([]byte, 100_000)
 	_, _ = rand.Read(value) // so that it does not compress
 	for range 10 {
-		if _, err := follower.client.Put(ctx, "k", string(value)); err != nil {
+		if _, err := follower.Client().Put(ctx, "k", string(value)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	peer := func(m map[string]float64, name, label string, of clusterNode) float64 {
+	peer := func(m map[string]float64, name, label string, of *embedtest.Node) float64 {
 		t.Helper()
-		v, ok := m[fmt.Sprintf("etcd_network_peer_%s{%s=\"%x\"}", name, label, of.id)]
+		v, ok := m[fmt.Sprintf("etcd_network_peer_%s{%s=\"%x\"}", name, label, of.ID)]
 		if !ok {
-			t.Fatalf("there is no %s of node %x", name, of.id)
+			t.Fatalf("there is no %s of node %x", name, of.ID)
 		}
 		return v
 	}
@@ -192,7 +185,7 @@ func TestClusterMetrics(t *testing.T) {
 		return peer(nodeMetrics(t, leader), "sent_bytes_total", "To", follower) >= 1e6
 	})
 	peer(after, "sent_failures_total", "To", leader)
-	if active := fmt.Sprintf("etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"}", follower.id, leader.id); after[active] != 1 {
+	if active := fmt.Sprintf("etcd_network_active_peers{Local=\"%x\",Remote=\"%x\"}", follower.ID, leader.ID); after[active] != 1 {
 		t.Errorf("%s is %v", active, after[active])
 	}
 	for name, want := range map[string][2]float64{ // on the leader and on the follower
@@ -203,7 +196,7 @@ func TestClusterMetrics(t *testing.T) {
 			t.Errorf("%s: %v and %v, want %v", name, ofLeader[name], after[name], want)
 		}
 	}
-	status, err := follower.client.Status(ctx, follower.Endpoint())
+	status, err := follower.Client().Status(ctx, follower.Endpoint())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +204,7 @@ func TestClusterMetrics(t *testing.T) {
 	if committed-before["etcd_server_proposals_committed_total"] < 10 || applied > committed || float64(status.RaftIndex) < committed {
 		t.Errorf("committed %v, applied %v after ten writes; before: %v; status %v", committed, applied, before["etcd_server_proposals_committed_total"], status)
 	}
-	trips := fmt.Sprintf("etcd_network_peer_round_trip_time_seconds_count{To=\"%x\"}", leader.id)
+	trips := fmt.Sprintf("etcd_network_peer_round_trip_time_seconds_count{To=\"%x\"}", leader.ID)
 	for nodeMetrics(t, follower)[trips] == 0 { // there is none before the first
 		if ctx.Err() != nil {
 			t.Fatal("no round trip within two minutes")
@@ -225,32 +218,32 @@ func TestFollowerMissedItsLeader(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	ctx := testaid.Context(t)
-	nodes := startNodes(t, dir)
-	leaderAmong(t, nodes)
-	etcdtest.AwaitNames(ctx, t, nodes[0].client, 3)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	embedtest.Leader(t, nodes...)
+	etcdtest.AwaitNames(ctx, t, nodes[0].Client(), 3)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	leader, _ := leaderAmong(t, nodes[:2])
-	added, err := leader.client.MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p4", dir)})
+	leader, _ := embedtest.Leader(t, nodes[:2]...)
+	added, err := leader.Client().MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p4", dir)})
 	if err != nil {
 		t.Fatalf("MemberAdd: %v", err)
 	}
-	nodes[2] = startNode(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4))
-	etcdtest.AwaitNames(ctx, t, leader.client, 4)
-	for ; !raftOf(nodes[2].testServer).Status().Leads; time.Sleep(20 * time.Millisecond) {
-		leader, _ = leaderAmong(t, nodes)
-		_, promoted := leader.client.MemberPromote(ctx, added.Member.ID) // refused until it has caught up
-		if _, moved := leader.client.MoveLeader(ctx, added.Member.ID); ctx.Err() != nil {
+	nodes[2] = embedtest.Start(t, embedtest.Joining(dir, 4, 1, 2, 3, 4))
+	etcdtest.AwaitNames(ctx, t, leader.Client(), 4)
+	for ; !nodes[2].Raft().Leads; time.Sleep(20 * time.Millisecond) {
+		leader, _ = embedtest.Leader(t, nodes...)
+		_, promoted := leader.Client().MemberPromote(ctx, added.Member.ID) // refused until it has caught up
+		if _, moved := leader.Client().MoveLeader(ctx, added.Member.ID); ctx.Err() != nil {
 			t.Fatalf("MemberPromote: %v; MoveLeader: %v", promoted, moved)
 		}
 	}
 
-	back := startNode(t, nodeConfig(dir, 3, embed.ClusterStateNew, 1, 2, 3))
+	back := embedtest.Start(t, embedtest.Config(dir, 3, 1, 2, 3))
 	select {
 	case <-back.Ready():
 	case <-ctx.Done():
-		t.Fatalf("the node does not catch up: %+v", raftOf(back.testServer).Status())
+		t.Fatalf("the node does not catch up: %+v", back.Raft())
 	}
-	etcdtest.AwaitNames(ctx, t, back.client, 4)
+	etcdtest.AwaitNames(ctx, t, back.Client(), 4)
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/health/probe"
@@ -19,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/datadir"
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -30,23 +30,23 @@ import (
 func TestClusterRefusesEmptyMember(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	nodes := startNodes(t, dir)
-	leaderAmong(t, nodes)
-	etcdtest.AwaitNames(t.Context(), t, nodes[0].client, 3)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	embedtest.Leader(t, nodes...)
+	etcdtest.AwaitNames(t.Context(), t, nodes[0].Client(), 3)
 	if err := nodes[2].Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
 	if err := os.RemoveAll(filepath.Join(dir, "n3")); err != nil {
 		t.Fatal(err)
 	}
-	for _, state := range []string{embed.ClusterStateNew, embed.ClusterStateExisting} {
-		_, err := launch(t.Context(), nodeConfig(dir, 3, state, 1, 2, 3))
+	for _, cfg := range []embed.Config{embedtest.Config(dir, 3, 1, 2, 3), embedtest.Joining(dir, 3, 1, 2, 3)} {
+		err := embedtest.New(t, cfg).Launch(t.Context())
 		if !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "has been up before") {
-			t.Errorf("start with %s and without its data: %v", state, err)
+			t.Errorf("start with %s and without its data: %v", cfg.Cluster.InitialClusterState, err)
 		}
 	}
 	// As in a restored or grown cluster, the flags yield other IDs than the members have.
-	cfg := nodeConfig(dir, 3, embed.ClusterStateNew, 1, 2, 3)
+	cfg := embedtest.Config(dir, 3, 1, 2, 3)
 	cfg.Cluster.InitialClusterToken = "another"
 	refusedStart(t, cfg, "has been up before")
 }
@@ -56,10 +56,10 @@ func TestCheckNotesLostIncarnation(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
 	awaitMet(t, configs...)
-	id := nodes[2].id
+	id := nodes[2].ID
 	nodetest.CloseNodes(t, nodes[2])
 	file := filepath.Join(configs[2].DataDir, "raft", fmt.Sprintf("incarnation-%x", id))
 	testaid.Must(t, os.Remove(file))
@@ -102,14 +102,12 @@ func restoreEmpty(t *testing.T, cfg embed.Config) {
 
 // stopsOnMeeting starts a node that has lost its data, and then one that knew it. The first
 // must stop without having been ready. The second is returned.
-func stopsOnMeeting(t *testing.T, lost, witness embed.Config) clusterNode {
+func stopsOnMeeting(t *testing.T, lost, witness embed.Config) *embedtest.Node {
 	t.Helper()
-	logger, _ := test.NewNullLogger()
-	lost.Logger = logrus.NewEntry(logger)
-	s, err := launch(t.Context(), lost)
-	testaid.Must(t, err)
+	s := embedtest.New(t, lost)
+	testaid.Must(t, s.Launch(t.Context()))
 	defer s.Close()
-	other := startNode(t, witness)
+	other := embedtest.Start(t, witness)
 	select {
 	case <-s.Done():
 	case <-s.Ready():
@@ -134,7 +132,7 @@ func TestLostStateDoesNotVote(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			dir := testaid.ShortDir(t)
-			configs := configsOf(dir)
+			configs := embedtest.Configs(dir, 3)
 			reset := func(cfg embed.Config) {
 				testaid.Must(t, os.RemoveAll(cfg.DataDir))
 				if kind == "restored again" {
@@ -144,25 +142,25 @@ func TestLostStateDoesNotVote(t *testing.T) {
 			for _, cfg := range configs {
 				reset(cfg)
 			}
-			nodes := readyNodes(t, configs...)
+			nodes := embedtest.StartAll(t, configs...)
 			if files := awaitMet(t, configs...); kind == "upgraded and emptied" { // older versions write no incarnations
 				nodetest.CloseNodes(t, nodes...)
 				for _, file := range files {
 					testaid.Must(t, os.Remove(file))
 				}
-				nodes = readyNodes(t, configs...)
+				nodes = embedtest.StartAll(t, configs...)
 				awaitMet(t, configs...)
 			}
-			id := nodes[2].id
+			id := nodes[2].ID
 			nodetest.CloseNodes(t, nodes[1])
-			nodes[0].write(t, "acked")
+			write(t, nodes[0], "acked")
 			nodetest.CloseNodes(t, nodes[0], nodes[2])
 			reset(configs[2])
 
 			lagging := stopsOnMeeting(t, configs[2], configs[1])
-			first := readyNodes(t, configs[0])[0]
-			awaitReady(t, lagging.testServer)
-			got, err := replaceThird(t, dir, first, id).client.Get(testaid.Context(t), "acked")
+			first := embedtest.StartAll(t, configs[0])[0]
+			lagging.AwaitReady()
+			got, err := replaceThird(t, dir, first, id).Client().Get(testaid.Context(t), "acked")
 			if err != nil || got.Count != 1 {
 				t.Errorf("the acknowledged write: %v, %v", got, err)
 			}
@@ -178,11 +176,11 @@ func TestEmptiedDuringFirstStart(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	var configs []embed.Config
 	for i := range 3 {
-		configs = append(configs, nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3, 4, 5))
+		configs = append(configs, embedtest.Config(dir, i+1, 1, 2, 3, 4, 5))
 	}
-	nodetest.CloseNodes(t, startNode(t, configs[0]))
+	nodetest.CloseNodes(t, embedtest.Start(t, configs[0]))
 	testaid.Must(t, os.RemoveAll(configs[0].DataDir))
-	nodes := []clusterNode{startNode(t, configs[0]), startNode(t, configs[1])}
+	nodes := []*embedtest.Node{embedtest.Start(t, configs[0]), embedtest.Start(t, configs[1])}
 	awaitMet(t, configs[:2]...)
 	nodetest.CloseNodes(t, nodes...)
 
@@ -191,21 +189,21 @@ func TestEmptiedDuringFirstStart(t *testing.T) {
 	for _, cfg := range configs {
 		testaid.Must(t, os.RemoveAll(cfg.DataDir))
 	}
-	readyNodes(t, configs...)[0].write(t, "k")
+	write(t, embedtest.StartAll(t, configs...)[0], "k")
 }
 
 // TestLostIncarnationFile: a node that has lost nothing else stays a member.
 func TestLostIncarnationFile(t *testing.T) {
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
 	awaitMet(t, configs...)
-	file := filepath.Join(configs[0].DataDir, "raft", fmt.Sprintf("incarnation-%x", nodes[0].id))
+	file := filepath.Join(configs[0].DataDir, "raft", fmt.Sprintf("incarnation-%x", nodes[0].ID))
 	nodetest.CloseNodes(t, nodes[0])
 	testaid.Must(t, os.Remove(file))
-	s, hook := start(t, configs[0])
-	awaitReady(t, s)
-	for _, e := range hook.AllEntries() {
+	s := embedtest.Start(t, configs[0])
+	s.AwaitReady()
+	for _, e := range s.Log.AllEntries() {
 		if strings.Contains(fmt.Sprint(e.Data[logrus.ErrorKey]), file+" is missing") {
 			return
 		}
@@ -223,9 +221,8 @@ func onlyListening(cfg embed.Config, dir string, i int) embed.Config {
 // endsWith runs a server that must fail, at its start or later, and returns the error.
 func endsWith(t *testing.T, cfg embed.Config, want string) error {
 	t.Helper()
-	logger, _ := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	s, err := launch(t.Context(), cfg)
+	s := embedtest.New(t, cfg)
+	err := s.Launch(t.Context())
 	if err == nil {
 		select {
 		case <-s.Done():
@@ -240,16 +237,16 @@ func endsWith(t *testing.T, cfg embed.Config, want string) error {
 }
 
 // replaceThird follows "Replace the damaged node" for node 3, which has this ID.
-func replaceThird(t *testing.T, dir string, through clusterNode, id uint64) clusterNode {
+func replaceThird(t *testing.T, dir string, through *embedtest.Node, id uint64) *embedtest.Node {
 	t.Helper()
-	cfg := nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 2, 3)
-	through.write(t, "there is a leader")
-	_, err := through.client.MemberRemove(testaid.Context(t), id)
+	cfg := embedtest.Joining(dir, 3, 1, 2, 3)
+	write(t, through, "there is a leader")
+	_, err := through.Client().MemberRemove(testaid.Context(t), id)
 	testaid.Must(t, err)
 	testaid.Must(t, os.Rename(cfg.DataDir, cfg.DataDir+".damaged"))
-	_, err = through.client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"})
+	_, err = through.Client().MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p3"})
 	testaid.Must(t, err)
-	return readyNodes(t, cfg)[0]
+	return embedtest.StartAll(t, cfg)[0]
 }
 
 // TestLostRaftDirectory: a node's database is not served without its Raft log. The node works
@@ -257,10 +254,10 @@ func replaceThird(t *testing.T, dir string, through clusterNode, id uint64) clus
 func TestLostRaftDirectory(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
-	nodes[2].write(t, "k")
-	id := nodes[2].id
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[2], "k")
+	id := nodes[2].ID
 	nodetest.CloseNodes(t, nodes[2])
 	raft := filepath.Join(configs[2].DataDir, "raft")
 	testaid.Must(t, os.Rename(raft, dir+"/raft"))
@@ -275,12 +272,12 @@ func TestLostRaftDirectory(t *testing.T) {
 	}
 
 	testaid.Must(t, os.Rename(dir+"/raft", raft))
-	back := readyNodes(t, configs[2])[0]
-	back.hasAll(t, 3, "k")
+	back := embedtest.StartAll(t, configs[2])[0]
+	hasAll(t, back, 3, "k")
 	nodetest.CloseNodes(t, back)
 	testaid.Must(t, os.RemoveAll(raft))
 	replaced := replaceThird(t, dir, nodes[0], id)
-	replaced.hasAll(t, 3, "k")
+	hasAll(t, replaced, 3, "k")
 
 	// Without its database the directory is free again.
 	nodetest.CloseNodes(t, replaced)
@@ -289,7 +286,7 @@ func TestLostRaftDirectory(t *testing.T) {
 		testaid.Must(t, os.RemoveAll(file))
 	}
 	for range 2 {
-		nodetest.CloseNodes(t, startNode(t, single))
+		nodetest.CloseNodes(t, embedtest.Start(t, single))
 	}
 }
 
@@ -299,32 +296,30 @@ func TestEmptyFounder(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
 	for _, n := range nodes { // each has applied that node 3 was up
-		n.write(t, "k")
+		write(t, n, "k")
 	}
-	id := nodes[2].id
+	id := nodes[2].ID
 	nodetest.CloseNodes(t, nodes[2])
 	testaid.Must(t, os.RemoveAll(configs[2].DataDir))
 	refusedStart(t, configs[2], "remove the member and add it again")
 
-	single, _ := start(t, embed.Config{DataDir: configs[2].DataDir, ListenClientURLs: []string{"unix://" + dir + "/single.sock"}})
-	etcdtest.PutSome(t, clientOf(t, single), "restored")
+	single := embedtest.Start(t, embed.Config{DataDir: configs[2].DataDir, ListenClientURLs: []string{"unix://" + dir + "/single.sock"}})
+	etcdtest.PutSome(t, single.Client(), "restored")
 	testaid.Must(t, single.Close())
 	refusedStart(t, configs[2], "has a separate store")
 	testaid.Must(t, os.RemoveAll(configs[2].DataDir))
 
 	nodetest.CloseNodes(t, nodes[:2]...)
 	cfg := onlyListening(configs[2], dir, 3)
-	logger, _ := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	empty, err := launch(t.Context(), cfg)
-	testaid.Must(t, err)
+	empty := embedtest.New(t, cfg)
+	testaid.Must(t, empty.Launch(t.Context()))
 	defer empty.Close()
-	awaitReady(t, empty)
-	clusterNode{empty, clientOf(t, empty)}.write(t, "astray")
-	nodes = readyNodes(t, configs[:2]...)
+	empty.AwaitReady()
+	write(t, empty, "astray")
+	nodes = embedtest.StartAll(t, configs[:2]...)
 	select {
 	case <-empty.Done():
 	case <-testaid.Context(t).Done():
@@ -337,15 +332,15 @@ func TestEmptyFounder(t *testing.T) {
 
 	// Kept on purpose, the new cluster is established: the others no longer stop it.
 	testaid.Must(t, os.Remove(regexp.MustCompile(`delete (\S+)\. To`).FindStringSubmatch(refusal)[1]))
-	s, hook := start(t, cfg)
-	testaid.AwaitLine(t, hook, "keeps serving it")
+	s := embedtest.Start(t, cfg)
+	testaid.AwaitLine(t, s.Log, "keeps serving it")
 	testaid.Eventually(t, "the status shows the rival", func() bool {
 		report, err := (&probe.Prober{Config: remote.Config{Endpoints: s.Endpoints()}, Timeout: 30 * time.Second}).Report(t.Context())
 		return err == nil && strings.Contains(report.Text(), "counts it as a member")
 	})
-	kept := clusterNode{s, clientOf(t, s)}
-	kept.hasAll(t, 1, "astray")
+	kept := s
+	hasAll(t, kept, 1, "astray")
 	nodetest.CloseNodes(t, kept)
 
-	replaceThird(t, dir, nodes[0], id).hasAll(t, 3, "k")
+	hasAll(t, replaceThird(t, dir, nodes[0], id), 3, "k")
 }

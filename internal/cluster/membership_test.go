@@ -19,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -33,38 +34,38 @@ func TestClusterGrows(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	alone := nodeConfig(dir, 1, "")
+	alone := embedtest.Config(dir, 1)
 	alone.Cluster = embed.ClusterConfig{}
-	first := startNode(t, alone)
+	first := embedtest.Start(t, alone)
 	for i := range 10 {
-		if _, err := first.client.Put(ctx, "k", string(bytes.Repeat([]byte{'a' + byte(i)}, 1000))); err != nil {
+		if _, err := first.Client().Put(ctx, "k", string(bytes.Repeat([]byte{'a' + byte(i)}, 1000))); err != nil {
 			t.Fatalf("Put: %v", err)
 		}
 	}
 	if err := first.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	nodes := []clusterNode{startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))}
-	first, _ = leaderAmong(t, nodes)
-	if got, err := first.client.Get(ctx, "k"); err != nil || got.Kvs[0].Version != 10 {
+	nodes := []*embedtest.Node{embedtest.Start(t, embedtest.Config(dir, 1, 1))}
+	first, _ = embedtest.Leader(t, nodes...)
+	if got, err := first.Client().Get(ctx, "k"); err != nil || got.Kvs[0].Version != 10 {
 		t.Fatalf("the data is not there any more: %v, %v", got, err)
 	}
 	for i := 2; i <= 3; i++ {
-		added, err := first.client.MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p%d", dir, i)})
+		added, err := first.Client().MemberAddAsLearner(ctx, []string{fmt.Sprintf("unix://%s/p%d", dir, i)})
 		if err != nil {
 			t.Fatalf("MemberAdd: %v", err)
 		}
-		cfg := nodeConfig(dir, i, embed.ClusterStateExisting, 1, i)
+		cfg := embedtest.Joining(dir, i, 1, i)
 		if i == 3 { // it was killed before it had got anything
 			joinAndDie(t, cfg.DataDir, first, added.Member.ID)
 		}
-		learner := startNode(t, cfg)
+		learner := embedtest.Start(t, cfg)
 		<-learner.Ready()
-		if _, err := learner.client.Put(ctx, "k", "x"); i == 2 && !errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) && (err == nil || !strings.Contains(err.Error(), "learner")) {
+		if _, err := learner.Client().Put(ctx, "k", "x"); i == 2 && !errors.Is(err, rpctypes.ErrGRPCNotSupportedForLearner) && (err == nil || !strings.Contains(err.Error(), "learner")) {
 			t.Errorf("Put through a learner: %v", err)
 		}
 		for {
-			_, err := first.client.MemberPromote(ctx, added.Member.ID)
+			_, err := first.Client().MemberPromote(ctx, added.Member.ID)
 			if err == nil {
 				break
 			}
@@ -73,34 +74,34 @@ func TestClusterGrows(t *testing.T) {
 			}
 		}
 		nodes = append(nodes, learner)
-		got, err := learner.client.Get(ctx, "k")
+		got, err := learner.Client().Get(ctx, "k")
 		for err != nil && strings.Contains(err.Error(), "learner") && ctx.Err() == nil { // it has yet to hear of it
-			got, err = learner.client.Get(ctx, "k")
+			got, err = learner.Client().Get(ctx, "k")
 		}
 		if err != nil || got.Kvs[0].Version != 10 {
 			t.Fatalf("the node that joined has %v, %v", got, err)
 		}
 	}
 	sameHash(ctx, t, nodes)
-	etcdtest.AwaitNames(ctx, t, nodes[2].client, 3) // else nobody can be removed
+	etcdtest.AwaitNames(ctx, t, nodes[2].Client(), 3) // else nobody can be removed
 	removed := nodes[2]
-	if _, err := first.client.MemberRemove(ctx, removed.id); err != nil {
+	if _, err := first.Client().MemberRemove(ctx, removed.ID); err != nil {
 		t.Fatalf("MemberRemove: %v", err)
 	}
 	<-removed.Done()
 	if err := removed.Err(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the removed node ended with %v", err)
 	}
-	status, err := first.client.Status(ctx, first.Endpoint())
+	status, err := first.Client().Status(ctx, first.Endpoint())
 	if err != nil || status.Leader == 0 || status.RaftTerm < 2 || status.RaftAppliedIndex < 5 {
 		t.Errorf("Status: %v, %v", status, err)
 	}
 }
 
 // joinAndDie leaves what a node leaves that has joined and received no data.
-func joinAndDie(t *testing.T, dir string, first clusterNode, id uint64) {
+func joinAndDie(t *testing.T, dir string, first *embedtest.Node, id uint64) {
 	t.Helper()
-	cluster, _ := first.node.IDs()
+	cluster, _ := first.Member.IDs()
 	log, err := raftlog.Open(t.Context(), raftlog.Options{Dir: dir, Cluster: cluster, ID: id})
 	if err == nil {
 		err = log.Close()
@@ -123,30 +124,30 @@ func TestPeerURLs(t *testing.T) {
 		"n2=http://127.0.0.1:1":                          "does not have this node",
 		"n1=http://node.invalid:1,n2=http://127.0.0.1:2": "listen on an IP address",
 	} {
-		cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+		cfg := embedtest.Config(dir, 1, 1)
 		cfg.Cluster.InitialCluster = change
-		if _, err := launch(t.Context(), cfg); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), want) {
+		if err := embedtest.New(t, cfg).Launch(t.Context()); !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), want) {
 			t.Errorf("start with %s: %v, want %q", change, err, want)
 		}
 	}
-	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+	cfg := embedtest.Config(dir, 1, 1)
 	cfg.Cluster.InitialCluster = " n1 = " + strings.TrimPrefix(cfg.Cluster.InitialCluster, "n1=") + " "
 	cfg.Cluster.InitialAdvertisePeerURLs = []string{fmt.Sprintf(" unix://%s/p1", dir)}
-	n := startNode(t, cfg)
-	leaderAmong(t, []clusterNode{n})
+	n := embedtest.Start(t, cfg)
+	embedtest.Leader(t, n)
 
 	other := fmt.Sprintf("unix://%s/p2", dir)
-	added, err := n.client.MemberAddAsLearner(t.Context(), []string{" " + other + " ", fmt.Sprintf("unix:%s/o2", dir)})
+	added, err := n.Client().MemberAddAsLearner(t.Context(), []string{" " + other + " ", fmt.Sprintf("unix:%s/o2", dir)})
 	if err != nil {
 		t.Fatalf("MemberAdd: %v", err)
 	}
 	if want := []string{fmt.Sprintf("unix://%s/o2", dir), other}; !slices.Equal(added.Member.PeerURLs, want) {
 		t.Errorf("the member has the peer URLs %q, want %q", added.Member.PeerURLs, want)
 	}
-	if _, err := n.client.MemberUpdate(t.Context(), added.Member.ID, []string{other + " "}); err != nil {
+	if _, err := n.Client().MemberUpdate(t.Context(), added.Member.ID, []string{other + " "}); err != nil {
 		t.Fatalf("MemberUpdate: %v", err)
 	}
-	list, err := n.client.MemberList(t.Context())
+	list, err := n.Client().MemberList(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,18 +156,18 @@ func TestPeerURLs(t *testing.T) {
 			t.Errorf("the member has the peer URLs %q, want %q", m.PeerURLs, other)
 		}
 	}
-	if _, err := n.client.MemberAdd(t.Context(), []string{"unixs://" + dir + "/p3"}); !errors.Is(err, rpctypes.ErrMemberBadURLs) {
+	if _, err := n.Client().MemberAdd(t.Context(), []string{"unixs://" + dir + "/p3"}); !errors.Is(err, rpctypes.ErrMemberBadURLs) {
 		t.Errorf("MemberAdd of a voter that is not reached: %v", err)
 	}
-	for url, unneeded := range map[string]uint64{"unixs://" + dir + "/p3": added.Member.ID, "unixs://" + dir + "/p4": n.id} {
-		if _, err := n.client.MemberUpdate(t.Context(), unneeded, []string{url}); err != nil {
+	for url, unneeded := range map[string]uint64{"unixs://" + dir + "/p3": added.Member.ID, "unixs://" + dir + "/p4": n.ID} {
+		if _, err := n.Client().MemberUpdate(t.Context(), unneeded, []string{url}); err != nil {
 			t.Errorf("MemberUpdate of one that no majority needs others to reach: %v", err)
 		}
 	}
-	if _, err := n.client.MemberRemove(t.Context(), added.Member.ID); err != nil {
+	if _, err := n.Client().MemberRemove(t.Context(), added.Member.ID); err != nil {
 		t.Fatalf("MemberRemove: %v", err)
 	}
-	if _, err := n.client.MemberAddAsLearner(t.Context(), []string{"unixs://" + dir + "/p5"}); err != nil {
+	if _, err := n.Client().MemberAddAsLearner(t.Context(), []string{"unixs://" + dir + "/p5"}); err != nil {
 		t.Errorf("MemberAdd of a learner: %v", err)
 	}
 }
@@ -176,17 +177,14 @@ func TestPeerURLs(t *testing.T) {
 func TestClusterRemovesLeader(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	var nodes []clusterNode
-	for i := 1; i <= 2; i++ {
-		nodes = append(nodes, startNode(t, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2)))
-	}
-	leader, other := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 2)...)
+	leader, other := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if _, err := leader.client.Put(ctx, "k", "1"); err != nil {
+	if _, err := leader.Client().Put(ctx, "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	_, removed := leader.client.MemberRemove(ctx, leader.id) // the node may stop before it answers
+	_, removed := leader.Client().MemberRemove(ctx, leader.ID) // the node may stop before it answers
 	select {
 	case <-leader.Done():
 	case <-ctx.Done():
@@ -195,11 +193,11 @@ func TestClusterRemovesLeader(t *testing.T) {
 	if err := leader.Err(); !errors.Is(err, eventlog.ErrRemoved) {
 		t.Errorf("the leader that was removed ended with %v", err)
 	}
-	if _, err := other.client.Put(ctx, "k", "2"); err != nil {
+	if _, err := other.Client().Put(ctx, "k", "2"); err != nil {
 		t.Fatalf("Put without it: %v", err)
 	}
-	list, err := other.client.MemberList(ctx)
-	if err != nil || len(list.Members) != 1 || list.Members[0].ID != other.id {
+	list, err := other.Client().MemberList(ctx)
+	if err != nil || len(list.Members) != 1 || list.Members[0].ID != other.ID {
 		t.Errorf("MemberList: %v, %v", list, err)
 	}
 }
@@ -211,24 +209,21 @@ func TestSteadyNodes(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	begun := time.Now() // before any node can have connected
-	var nodes []clusterNode
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) {
 		cfg.Cluster.AnyReconfig = false
-		nodes = append(nodes, startNode(t, cfg))
-	}
-	leader, follower := leaderAmong(t, nodes)
-	list, err := follower.client.MemberList(t.Context())
+	})...)
+	leader, follower := embedtest.Leader(t, nodes...)
+	list, err := follower.Client().MemberList(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = leader.client.MemberRemove(t.Context(), list.Header.MemberId)
+	_, err = leader.Client().MemberRemove(t.Context(), list.Header.MemberId)
 	if !errors.Is(err, rpctypes.ErrUnhealthy) && time.Since(begun) < 4*time.Second {
 		t.Errorf("a node was removed at once: %v", err)
 	}
 	peer := []string{fmt.Sprintf("unix://%s/p4", dir)}
 	for {
-		_, err := leader.client.MemberAddAsLearner(t.Context(), peer)
+		_, err := leader.Client().MemberAddAsLearner(t.Context(), peer)
 		if err == nil {
 			break
 		}
@@ -242,17 +237,16 @@ func TestSteadyNodes(t *testing.T) {
 // join starts a node that joins, and returns what Start returns, once it does.
 func join(ctx context.Context, t *testing.T, cfg embed.Config) (*test.Hook, <-chan error) {
 	t.Helper()
-	logger, hook := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
+	n := embedtest.New(t, cfg)
 	started := make(chan error, 1)
 	go func() {
-		s, err := launch(ctx, cfg)
+		err := n.Launch(ctx)
 		if err == nil {
-			t.Cleanup(func() { _ = s.Close() }) // the others may be gone
+			t.Cleanup(func() { _ = n.Close() }) // the others may be gone
 		}
 		started <- err
 	}()
-	return hook, started
+	return n.Log, started
 }
 
 // awaitReason waits until an error with text is logged.
@@ -275,13 +269,13 @@ func TestJoinWaits(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
-	first := readyNodes(t, cfg)[0]
+	cfg := embedtest.Config(dir, 1, 1)
+	first := embedtest.StartAll(t, cfg)[0]
 	addLearner(t, first, dir, 2) // beforehand: a node that is no member soon gives up
 	nodetest.CloseNodes(t, first)
-	hook, started := join(ctx, t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
+	hook, started := join(ctx, t, embedtest.Joining(dir, 2, 1, 2))
 	awaitReason(t, hook, "no node in --initial-cluster has answered")
-	startNode(t, cfg)
+	embedtest.Start(t, cfg)
 	if err := <-started; err != nil {
 		t.Errorf("Start: %v", err)
 	}
@@ -293,10 +287,10 @@ func TestJoinWithoutQuorum(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2))
+	embedtest.Start(t, embedtest.Config(dir, 1, 1, 2))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	hook, started := join(ctx, t, nodeConfig(dir, 3, embed.ClusterStateExisting, 1, 3))
+	hook, started := join(ctx, t, embedtest.Joining(dir, 3, 1, 3))
 	awaitReason(t, hook, "which takes a leader")
 	awaitReason(t, hook, "no answer within 5s")
 	cancel()
@@ -310,9 +304,9 @@ func TestJoinRefused(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	startNode(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))
+	embedtest.Start(t, embedtest.Config(dir, 1, 1))
 	began := time.Now()
-	_, err := launch(t.Context(), nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))
+	err := embedtest.New(t, embedtest.Joining(dir, 2, 1, 2)).Launch(t.Context())
 	if !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "etcdctl member add") {
 		t.Errorf("Start: %v", err)
 	}
@@ -326,24 +320,24 @@ func TestJoinRefused(t *testing.T) {
 func TestJoinAdvice(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	s, hook := start(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1))
-	first, second := clusterNode{s, clientOf(t, s)}, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2)
-	awaitReady(t, s)
-	first.write(t, "k")
+	s := embedtest.Start(t, embedtest.Config(dir, 1, 1))
+	first, second := s, embedtest.Joining(dir, 2, 1, 2)
+	s.AwaitReady()
+	write(t, first, "k")
 
 	// The stray does not stop the first node, young as that is.
-	stray := startNode(t, nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2))
-	testaid.AwaitLine(t, hook, "keeps serving it")
+	stray := embedtest.Start(t, embedtest.Config(dir, 2, 1, 2))
+	testaid.AwaitLine(t, s.Log, "keeps serving it")
 	nodetest.CloseNodes(t, stray)
 	for range 2 {
-		added, err := first.client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"})
+		added, err := first.Client().MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"})
 		testaid.Must(t, err)
 		testaid.Must(t, os.RemoveAll(second.DataDir))
-		joined := readyNodes(t, second)[0]
-		if got, err := clientOf(t, joined.testServer).Get(testaid.Context(t), "k", clientv3.WithSerializable()); err != nil || got.Count != 1 {
+		joined := embedtest.StartAll(t, second)[0]
+		if got, err := joined.Client().Get(testaid.Context(t), "k", clientv3.WithSerializable()); err != nil || got.Count != 1 {
 			t.Fatalf("%v, %v", got, err)
 		}
-		_, err = first.client.MemberRemove(testaid.Context(t), added.Member.ID)
+		_, err = first.Client().MemberRemove(testaid.Context(t), added.Member.ID)
 		testaid.Must(t, err)
 		if err := joined.Wait(); !errors.Is(err, eventlog.ErrRemoved) {
 			t.Fatalf("the removed node ends with %v", err)
@@ -362,26 +356,26 @@ func TestClusterOfOne(t *testing.T) {
 		"advertises": {InitialAdvertisePeerURLs: []string{peer}},
 	} {
 		cfg := embed.Config{Name: "n1", DataDir: dir + "/" + name, ListenClientURLs: []string{"unix://" + dir + "/c1"}, Cluster: c}
-		first := startNode(t, cfg)
-		if _, err := first.client.Put(testaid.Context(t), "k", "v"); err != nil {
+		first := embedtest.Start(t, cfg)
+		if _, err := first.Client().Put(testaid.Context(t), "k", "v"); err != nil {
 			t.Fatalf("%s: Put: %v", name, err)
 		}
-		members, err := first.client.MemberList(testaid.Context(t))
+		members, err := first.Client().MemberList(testaid.Context(t))
 		if err != nil || len(members.Members) != 1 || !slices.Equal(members.Members[0].PeerURLs, []string{peer}) {
 			t.Errorf("%s: members %v, %v", name, members, err)
 		}
-		if _, err := first.client.MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
+		if _, err := first.Client().MemberAddAsLearner(testaid.Context(t), []string{"unix://" + dir + "/p2"}); err != nil {
 			t.Fatalf("%s: MemberAdd: %v", name, err)
 		}
-		second := startNode(t, withPeers(nodeConfig(dir+"/"+name, 2, embed.ClusterStateExisting, 1, 2), dir))
-		etcdtest.AwaitNames(testaid.Context(t), t, first.client, 2)
-		for _, n := range []clusterNode{second, first} {
+		second := embedtest.Start(t, withPeers(embedtest.Joining(dir+"/"+name, 2, 1, 2), dir))
+		etcdtest.AwaitNames(testaid.Context(t), t, first.Client(), 2)
+		for _, n := range []*embedtest.Node{second, first} {
 			if err := n.Close(); err != nil {
 				t.Errorf("%s: Close: %v", name, err)
 			}
 		}
-		again := startNode(t, cfg)
-		if got, err := again.client.Get(testaid.Context(t), "k"); err != nil || len(got.Kvs) != 1 {
+		again := embedtest.Start(t, cfg)
+		if got, err := again.Client().Get(testaid.Context(t), "k"); err != nil || len(got.Kvs) != 1 {
 			t.Errorf("%s: after a restart: %v, %v", name, got, err)
 		}
 		if err := again.Close(); err != nil {
@@ -415,9 +409,9 @@ func TestWithoutCluster(t *testing.T) {
 		"":                             {InitialClusterState: embed.ClusterStateNew, InitialClusterToken: "mine"},
 	} {
 		dir := testaid.ShortDir(t)
-		s, hook := start(t, embed.Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Cluster: c})
+		s := embedtest.Start(t, embed.Config{DataDir: dir, ListenClientURLs: []string{"unix://" + dir + "/k.sock"}, Cluster: c})
 		said := ""
-		for _, e := range hook.AllEntries() {
+		for _, e := range s.Log.AllEntries() {
 			if strings.HasPrefix(e.Message, "these flags have no effect on a server without a cluster") {
 				said, _ = e.Data["flags"].(string)
 			}

@@ -29,6 +29,7 @@ import (
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/certtest"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -43,18 +44,15 @@ func TestClusterTLS(t *testing.T) {
 	ca, other := certtest.New(t), certtest.New(t)
 	ca.Write(t, filepath.Join(dir, "ca.crt"))
 	peer := ca.Issue(t, dir, "localhost")
-	var nodes []clusterNode
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) {
 		cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
 		cfg.Cluster.PeerTLS = embed.TLS{
 			CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key"),
 			TrustedCAFile: filepath.Join(dir, "ca.crt"), ClientCertAuth: true,
 		}
-		nodes = append(nodes, startNode(t, cfg))
-	}
-	_, follower := leaderAmong(t, nodes)
-	if _, err := follower.client.Put(t.Context(), "k", "1"); err != nil {
+	})...)
+	_, follower := embedtest.Leader(t, nodes...)
+	if _, err := follower.Client().Put(t.Context(), "k", "1"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
 	sameHash(t.Context(), t, nodes)
@@ -83,17 +81,14 @@ func TestClusterTLS(t *testing.T) {
 func TestPeerLimits(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	var nodes []clusterNode
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) {
 		cfg.MaxConcurrentStreams, cfg.MaxRequestBytes, cfg.GRPCKeepAliveMinTime = 1, 1000, time.Hour
-		nodes = append(nodes, startNode(t, cfg))
-	}
-	_, follower := leaderAmong(t, nodes)
+	})...)
+	_, follower := embedtest.Leader(t, nodes...)
 	var puts errgroup.Group
 	for i := range 100 { // with the others' a batch of more than a client may send
 		puts.Go(func() error {
-			_, err := follower.client.Put(t.Context(), fmt.Sprint("k", i), strings.Repeat("v", 900))
+			_, err := follower.Client().Put(t.Context(), fmt.Sprint("k", i), strings.Repeat("v", 900))
 			return err
 		})
 	}
@@ -125,13 +120,13 @@ func TestPeerPortDuringReset(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	configs := configsOf(dir)
+	configs := embedtest.Configs(dir, 3)
 	for i := range configs {
-		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i] = embedtest.WithPeerTLS(t, configs[i], ca, dir)
 		configs[i].Cluster.ListenPeerURLs = []string{fmt.Sprintf("unixs://%s/p%d", dir, i+1), "https://127.0.0.1:0"}
 	}
-	for _, n := range readyNodes(t, configs...) {
-		n.write(t, "k")
+	for _, n := range embedtest.StartAll(t, configs...) {
+		write(t, n, "k")
 	}
 	cert := ca.IssueAs(t, dir, "tenant", func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
 	config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{cert}}
@@ -164,12 +159,12 @@ func callPeer(ctx context.Context, conn *grpc.ClientConn, method string) error {
 func TestClientOnPeerPort(t *testing.T) {
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	configs := configsOf(dir)
+	configs := embedtest.Configs(dir, 3)
 	for i := range configs {
-		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i] = embedtest.WithPeerTLS(t, configs[i], ca, dir)
 		configs[i].BcryptCost = 4
 	}
-	nodes := readyNodes(t, configs...)
+	nodes := embedtest.StartAll(t, configs...)
 	clients := map[string]*grpc.ClientConn{}
 	for name, change := range map[string]func(*x509.Certificate){
 		"no-address":    func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = nil, nil },
@@ -199,7 +194,7 @@ func TestClientOnPeerPort(t *testing.T) {
 	if err != nil {
 		t.Fatalf("without users: %v", err)
 	}
-	etcdtest.EnableUsers(t, nodes[0].client, "tenant", "n1", "n2", "n3")
+	etcdtest.EnableUsers(t, nodes[0].Client(), "tenant", "n1", "n2", "n3")
 	for err == nil {
 		_, err = early.Recv()
 	}
@@ -222,9 +217,10 @@ func TestClientOnPeerPort(t *testing.T) {
 	}
 
 	nodetest.CloseNodes(t, nodes...)
-	for _, n := range readyNodes(t, configs...) {
-		n.client = etcdtest.Connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"})
-		n.write(t, "k")
+	for _, n := range embedtest.StartAll(t, configs...) {
+		root := etcdtest.Connect(t, clientv3.Config{Endpoints: n.Endpoints(), Username: "root", Password: "pw"})
+		n.Client = func() *clientv3.Client { return root }
+		write(t, n, "k")
 		defer nodetest.CloseNodes(t, n)
 	}
 }
@@ -237,21 +233,21 @@ func TestRemovedNodeAtGate(t *testing.T) {
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
 	var configs []embed.Config
 	for i := 1; i <= 2; i++ {
-		cfg := withPeerTLS(t, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2), ca, dir)
+		cfg := embedtest.WithPeerTLS(t, embedtest.Config(dir, i, 1, 2), ca, dir)
 		cfg.BcryptCost = 4
 		configs = append(configs, cfg)
 	}
-	nodes := readyNodes(t, configs...)
-	etcdtest.EnableUsers(t, nodes[0].client, "n2")
+	nodes := embedtest.StartAll(t, configs...)
+	etcdtest.EnableUsers(t, nodes[0].Client(), "n2")
 	nodetest.CloseNodes(t, nodes...)
-	alone := readyNodes(t, forced(configs[0]))[0]
-	if back, _ := start(t, configs[1]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
+	alone := embedtest.StartAll(t, forced(configs[0]))[0]
+	if back := embedtest.Start(t, configs[1]); !errors.Is(back.Wait(), eventlog.ErrRemoved) {
 		t.Errorf("a removed node ends with %v", back.Err())
 	}
 	nodetest.CloseNodes(t, alone)
 
 	configs[0].Cluster.PeerTLS.AllowedCNs = []string{"n1", "proxied"}
-	readyNodes(t, configs[0])
+	embedtest.StartAll(t, configs[0])
 	for name, admitted := range map[string]bool{"proxied": true, "tenant": false} {
 		config := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost", Certificates: []tls.Certificate{ca.Issue(t, dir, name)}}
 		if _, err := askMembers(testaid.Context(t), dir, credentials.NewTLS(config)); (err == nil) != admitted {
@@ -265,16 +261,16 @@ func TestRemovedNodeAtGate(t *testing.T) {
 func TestCertificateOfMember(t *testing.T) {
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	first := withPeerTLS(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1), ca, dir)
+	first := embedtest.WithPeerTLS(t, embedtest.Config(dir, 1, 1), ca, dir)
 	first.BcryptCost = 4
-	node := readyNodes(t, first)[0]
-	etcdtest.EnableUsers(t, node.client)
+	node := embedtest.StartAll(t, first)[0]
+	etcdtest.EnableUsers(t, node.Client())
 	root := etcdtest.Connect(t, clientv3.Config{Endpoints: node.Endpoints(), Username: "root", Password: "pw"})
 	added, err := root.MemberAddAsLearner(testaid.Context(t), []string{"unixs://" + dir + "/p2"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2), ca, dir))
+	embedtest.StartAll(t, embedtest.WithPeerTLS(t, embedtest.Joining(dir, 2, 1, 2), ca, dir))
 
 	ctx := testaid.Context(t)
 	await := func(conn *grpc.ClientConn, admitted bool) {
@@ -321,13 +317,13 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir, ca := testaid.ShortDir(t), certtest.New(t)
-	configs := configsOf(dir)
+	configs := embedtest.Configs(dir, 3)
 	for i := range configs {
-		configs[i] = withPeerTLS(t, configs[i], ca, dir)
+		configs[i] = embedtest.WithPeerTLS(t, configs[i], ca, dir)
 		configs[i].BcryptCost = 4
 	}
-	nodes := readyNodes(t, configs...)
-	etcdtest.EnableUsers(t, nodes[2].client)
+	nodes := embedtest.StartAll(t, configs...)
+	etcdtest.EnableUsers(t, nodes[2].Client())
 	nodetest.CloseNodes(t, nodes[2])
 	ctx := testaid.Context(t)
 	retry := func(call func() error) {
@@ -349,7 +345,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 		added, err = roots[0].MemberAddAsLearner(ctx, []string{"unixs://" + dir + "/p4"})
 		return err
 	})
-	readyNodes(t, withPeerTLS(t, nodeConfig(dir, 4, embed.ClusterStateExisting, 1, 2, 3, 4), ca, dir))
+	embedtest.StartAll(t, embedtest.WithPeerTLS(t, embedtest.Joining(dir, 4, 1, 2, 3, 4), ca, dir))
 	retry(func() error { _, err := roots[0].MemberPromote(ctx, added.Member.ID); return err })
 	retry(func() error {
 		_, err := roots[0].MoveLeader(ctx, added.Member.ID)
@@ -358,7 +354,7 @@ func TestUnknownLeaderAtGate(t *testing.T) {
 		}
 		return err
 	})
-	readyNodes(t, configs[2])
+	embedtest.StartAll(t, configs[2])
 }
 
 // TestClusterChangesToTLS: nodes that were all stopped continue with TLS, and then
@@ -369,12 +365,12 @@ func TestClusterChangesToTLS(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	nodes := startNodes(t, dir)
-	leader, _ := leaderAmong(t, nodes)
-	if _, err := leader.client.Put(ctx, "k", "before"); err != nil {
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3)...)
+	leader, _ := embedtest.Leader(t, nodes...)
+	if _, err := leader.Client().Put(ctx, "k", "before"); err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	etcdtest.AwaitNames(ctx, t, leader.client, len(nodes))
+	etcdtest.AwaitNames(ctx, t, leader.Client(), len(nodes))
 	for _, n := range nodes {
 		if err := n.Close(); err != nil {
 			t.Fatalf("Close: %v", err)
@@ -385,30 +381,30 @@ func TestClusterChangesToTLS(t *testing.T) {
 	ca.Issue(t, dir, "localhost")
 	secure := func(url string) string { return strings.ReplaceAll(url, "unix://", "unixs://") }
 	for i := range nodes {
-		cfg := nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3)
+		cfg := embedtest.Config(dir, i+1, 1, 2, 3)
 		cfg.Cluster.InitialCluster = secure(cfg.Cluster.InitialCluster)
 		cfg.Cluster.PeerTLS = embed.TLS{
 			CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key"), TrustedCAFile: filepath.Join(dir, "ca.crt"),
 		}
-		nodes[i] = startNode(t, cfg)
+		nodes[i] = embedtest.Start(t, cfg)
 	}
-	leader, follower := leaderAmong(t, nodes)
-	list, err := follower.client.MemberList(ctx)
+	leader, follower := embedtest.Leader(t, nodes...)
+	list, err := follower.Client().MemberList(ctx)
 	if err != nil {
 		t.Fatalf("MemberList: %v", err)
 	}
 	for _, m := range list.Members {
-		if _, err := leader.client.MemberUpdate(ctx, m.ID, m.PeerURLs); !errors.Is(err, rpctypes.ErrMemberBadURLs) {
+		if _, err := leader.Client().MemberUpdate(ctx, m.ID, m.PeerURLs); !errors.Is(err, rpctypes.ErrMemberBadURLs) {
 			t.Errorf("MemberUpdate of %s to URLs without TLS: %v", m.Name, err)
 		}
-		if _, err := leader.client.MemberUpdate(ctx, m.ID, []string{secure(m.PeerURLs[0])}); err != nil {
+		if _, err := leader.Client().MemberUpdate(ctx, m.ID, []string{secure(m.PeerURLs[0])}); err != nil {
 			t.Fatalf("MemberUpdate of %s: %v", m.Name, err)
 		}
 	}
-	if got, err := follower.client.Get(ctx, "k"); err != nil || len(got.Kvs) != 1 {
+	if got, err := follower.Client().Get(ctx, "k"); err != nil || len(got.Kvs) != 1 {
 		t.Errorf("Get: %v, %v", got, err)
 	}
-	list, err = follower.client.MemberList(ctx)
+	list, err = follower.Client().MemberList(ctx)
 	if err != nil {
 		t.Fatalf("MemberList: %v", err)
 	}

@@ -9,13 +9,14 @@ import (
 
 	"github.com/keelson-io/keelson/internal/backup/inventory"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 func TestRestoreIfEmptyWithInitialCluster(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(testaid.ShortDir(t), 0, embed.ClusterStateNew, 0, 1, 2)
+	cfg := embedtest.Config(testaid.ShortDir(t), 0, 0, 1, 2)
 	cfg.Backup = embed.BackupConfig{Schedule: "@daily", Dir: t.TempDir(), RestoreIfEmpty: true, RestoreOrigin: "any"}
 	testaid.Must(t, os.WriteFile(cfg.Backup.Dir+"/keelson-0123456789abcdef-2-20260101T000000Z.db", nil, 0o600))
 	s, err := embed.Start(t.Context(), cfg)

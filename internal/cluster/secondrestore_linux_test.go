@@ -11,6 +11,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog/bump"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -28,7 +29,7 @@ func TestSecondRestoreOfSnapshot(t *testing.T) {
 
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
 	restore := func(i int) (*embed.Server, *clientv3.Client) {
-		cfg := nodeConfig(dir, i, embed.ClusterStateNew, 0, 1)
+		cfg := embedtest.Config(dir, i, 0, 1)
 		cfg.Logger = testaid.NoLog()
 		testaid.Must(t, os.RemoveAll(cfg.DataDir))
 		keelson(t, "snapshot", "restore", file, "--data-dir="+cfg.DataDir, "--name="+cfg.Name, "--initial-cluster="+cfg.Cluster.InitialCluster)

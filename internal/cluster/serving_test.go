@@ -13,27 +13,27 @@ import (
 
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
-	"github.com/keelson-io/keelson/pkg/embed"
 )
 
 // TestCluster: every node takes every request, and shows at once what it has
 // answered; watches and leases are everybody's.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	nodes := startNodes(t, testaid.ShortDir(t))
-	leader, follower := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	leader, follower := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	watched := follower.client.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithPrefix(), clientv3.WithPrevKV())
+	watched := follower.Client().Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithPrefix(), clientv3.WithPrevKV())
 	var last int64
 	for i := range 12 {
 		n := nodes[i%3]
-		put, err := n.client.Put(ctx, "k", fmt.Sprint(i))
+		put, err := n.Client().Put(ctx, "k", fmt.Sprint(i))
 		if err != nil {
 			t.Fatalf("Put %d: %v", i, err)
 		}
-		if put.Header.Revision <= last || put.Header.MemberId != n.id || put.Header.RaftTerm < 2 {
+		if put.Header.Revision <= last || put.Header.MemberId != n.ID || put.Header.RaftTerm < 2 {
 			t.Fatalf("Put %d: header %v after revision %d", i, put.Header, last)
 		}
 		last = put.Header.Revision
@@ -42,7 +42,7 @@ func TestCluster(t *testing.T) {
 			if j == i%3 {
 				opts = append(opts, clientv3.WithSerializable())
 			}
-			got, err := reader.client.Get(ctx, "k", opts...)
+			got, err := reader.Client().Get(ctx, "k", opts...)
 			if err != nil || string(got.Kvs[0].Value) != fmt.Sprint(i) {
 				t.Fatalf("Get %d through node %d: %v, %v", i, j, got, err)
 			}
@@ -60,31 +60,31 @@ func TestCluster(t *testing.T) {
 			seen++
 		}
 	}
-	txn, err := follower.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("k"), "=", last)).Then(clientv3.OpPut("k", "txn")).Commit()
+	txn, err := follower.Client().Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("k"), "=", last)).Then(clientv3.OpPut("k", "txn")).Commit()
 	if err != nil || !txn.Succeeded {
 		t.Fatalf("Txn: %v, %v", txn, err)
 	}
-	lease, err := follower.client.Grant(ctx, 100)
+	lease, err := follower.Client().Grant(ctx, 100)
 	if err != nil {
 		t.Fatalf("Grant: %v", err)
 	}
-	if kept, err := follower.client.KeepAliveOnce(ctx, lease.ID); err != nil || kept.TTL != 100 {
+	if kept, err := follower.Client().KeepAliveOnce(ctx, lease.ID); err != nil || kept.TTL != 100 {
 		t.Errorf("KeepAliveOnce through a follower: %v, %v", kept, err)
 	}
-	if left, err := follower.client.TimeToLive(ctx, lease.ID); err != nil || left.TTL < 90 || left.GrantedTTL != 100 {
+	if left, err := follower.Client().TimeToLive(ctx, lease.ID); err != nil || left.TTL < 90 || left.GrantedTTL != 100 {
 		t.Errorf("TimeToLive through a follower: %v, %v", left, err)
 	}
-	if _, err := follower.client.KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if _, err := follower.Client().KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		t.Errorf("KeepAliveOnce of no lease: %v", err)
 	}
-	if _, err := follower.client.MoveLeader(ctx, follower.id); !errors.Is(err, rpctypes.ErrNotLeader) {
+	if _, err := follower.Client().MoveLeader(ctx, follower.ID); !errors.Is(err, rpctypes.ErrNotLeader) {
 		t.Errorf("MoveLeader through a follower: %v", err)
 	}
-	if _, err := leader.client.MoveLeader(ctx, follower.id); err != nil {
+	if _, err := leader.Client().MoveLeader(ctx, follower.ID); err != nil {
 		t.Fatalf("MoveLeader: %v", err)
 	}
-	if now, _ := leaderAmong(t, nodes); now.id != follower.id {
-		t.Errorf("%x leads after MoveLeader to %x", now.id, follower.id)
+	if now, _ := embedtest.Leader(t, nodes...); now.ID != follower.ID {
+		t.Errorf("%x leads after MoveLeader to %x", now.ID, follower.ID)
 	}
 	sameHash(ctx, t, nodes)
 }
@@ -93,26 +93,26 @@ func TestCluster(t *testing.T) {
 // records itself.
 func TestPhysicalCompaction(t *testing.T) {
 	t.Parallel()
-	_, follower := leaderAmong(t, startNodes(t, testaid.ShortDir(t)))
+	_, follower := embedtest.Leader(t, embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var last int64
 	for i := range 3 {
-		put, err := follower.client.Put(ctx, "k", fmt.Sprint(i))
+		put, err := follower.Client().Put(ctx, "k", fmt.Sprint(i))
 		if err != nil {
 			t.Fatal(err)
 		}
 		last = put.Header.Revision
 	}
 	// While the log is scanned, nothing is deleted.
-	scan, err := follower.owner.Now().Log.Scan(ctx, func(eventlog.Position) (int64, error) { return 1, nil })
+	scan, err := follower.Owner.Now().Log.Scan(ctx, func(eventlog.Position) (int64, error) { return 1, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer scan.Close()
 	done := make(chan error, 1)
 	go func() {
-		_, err := follower.client.Compact(ctx, last, clientv3.WithCompactPhysical())
+		_, err := follower.Client().Compact(ctx, last, clientv3.WithCompactPhysical())
 		done <- err
 	}()
 	select {
@@ -133,33 +133,32 @@ func TestPhysicalCompaction(t *testing.T) {
 func TestClusterWithoutLeader(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	dir := testaid.ShortDir(t)
-	nodes := startNodes(t, dir)
-	leader, follower := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	leader, follower := embedtest.Leader(t, nodes...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	lease, err := leader.client.Grant(ctx, 4) // outlives the put on a busy machine
+	lease, err := leader.Client().Grant(ctx, 4) // outlives the put on a busy machine
 	if err != nil {
 		t.Fatalf("Grant: %v", err)
 	}
-	put, err := leader.client.Put(ctx, "k", "leased", clientv3.WithLease(lease.ID))
+	put, err := leader.Client().Put(ctx, "k", "leased", clientv3.WithLease(lease.ID))
 	if err != nil {
 		t.Fatalf("Put: %v", err)
 	}
-	watched := follower.client.Watch(ctx, "k", clientv3.WithRev(put.Header.Revision+1))
+	watched := follower.Client().Watch(ctx, "k", clientv3.WithRev(put.Header.Revision+1))
 	if err := leader.Close(); err != nil {
 		t.Fatalf("Close: %v", err)
 	}
-	if _, err := follower.client.Put(ctx, "other", "1"); err != nil {
+	if _, err := follower.Client().Put(ctx, "other", "1"); err != nil {
 		t.Fatalf("Put without the old leader: %v", err)
 	}
 	if resp := <-watched; len(resp.Events) != 1 || resp.Events[0].Type != clientv3.EventTypeDelete {
 		t.Fatalf("the lease is not revoked by the next leader: %v", resp)
 	}
 	for i := range nodes {
-		if nodes[i].testServer == leader.testServer {
-			nodes[i] = startNode(t, nodeConfig(dir, i+1, embed.ClusterStateNew, 1, 2, 3))
-			got, err := nodes[i].client.Get(ctx, "other")
+		if nodes[i] == leader {
+			nodes[i] = embedtest.Start(t, leader.Config)
+			got, err := nodes[i].Client().Get(ctx, "other")
 			if err != nil || len(got.Kvs) != 1 {
 				t.Errorf("the old leader has not caught up: %v, %v", got, err)
 			}
@@ -172,13 +171,13 @@ func TestClusterWithoutLeader(t *testing.T) {
 // the leader has done.
 func TestClusterFailedNode(t *testing.T) {
 	t.Parallel()
-	three := startNodes(t, testaid.ShortDir(t))
-	_, follower := leaderAmong(t, three)
+	three := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	_, follower := embedtest.Leader(t, three...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	reached := make(chan error, 1)
-	go func() { reached <- follower.node.Reach(ctx, 1<<40) }()
-	raftOf(follower.testServer).Interrupt()
+	go func() { reached <- follower.Member.Reach(ctx, 1<<40) }()
+	follower.Owner.Now().Log.(interface{ Interrupt() }).Interrupt()
 	if err := <-reached; err == nil || ctx.Err() != nil {
 		t.Errorf("Reach on a node whose log has failed: %v", err)
 	}
@@ -190,11 +189,11 @@ func TestClusterFailedNode(t *testing.T) {
 func TestClusterStopsWithoutMajority(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	nodes := startNodes(t, testaid.ShortDir(t))
-	leader, _ := leaderAmong(t, nodes)
+	nodes := embedtest.StartAll(t, embedtest.Configs(testaid.ShortDir(t), 3)...)
+	leader, _ := embedtest.Leader(t, nodes...)
 	var stops errgroup.Group
 	for _, n := range nodes {
-		if n.testServer != leader.testServer {
+		if n != leader {
 			stops.Go(n.Close)
 		}
 	}
@@ -203,7 +202,7 @@ func TestClusterStopsWithoutMajority(t *testing.T) {
 	}
 	outcome := make(chan error, 1)
 	go func() {
-		_, err := leader.client.Put(t.Context(), "k", "v")
+		_, err := leader.Client().Put(t.Context(), "k", "v")
 		outcome <- err
 	}()
 	testaid.Eventually(t, "the write is in flight, or refused", func() bool {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -22,10 +23,10 @@ import (
 func TestEmptiedFirstNodeServesNothing(t *testing.T) {
 	cluster.SetFirstNodePause(t, time.Hour) // a new node on loopback must not pause at all
 	dir := testaid.ShortDir(t)
-	cfg := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
-	first := readyNodes(t, cfg)[0]
+	cfg := embedtest.Config(dir, 1, 1)
+	first := embedtest.StartAll(t, cfg)[0]
 	addLearner(t, first, dir, 2)
-	second := readyNodes(t, nodeConfig(dir, 2, embed.ClusterStateExisting, 1, 2))[0]
+	second := embedtest.StartAll(t, embedtest.Joining(dir, 2, 1, 2))[0]
 	nodetest.CloseNodes(t, first)
 	for _, cfg := range []embed.Config{cfg, onlyListening(cfg, dir, 1)} {
 		testaid.Must(t, os.RemoveAll(cfg.DataDir))
@@ -37,7 +38,7 @@ func TestEmptiedFirstNodeServesNothing(t *testing.T) {
 	marker := filepath.Join(cfg.DataDir, "raft", "claimed")
 	refusedStart(t, cfg, "delete "+marker)
 	testaid.Must(t, os.Remove(marker))
-	readyNodes(t, cfg)[0].write(t, "k")
+	write(t, embedtest.StartAll(t, cfg)[0], "k")
 }
 
 // TestEmptyMemberBesideSlowPeer is TestClusterRefusesEmptyMember on a machine so busy that the first question times out.
@@ -45,9 +46,9 @@ func TestEmptyMemberBesideSlowPeer(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	cfg := nodeConfig(dir, 2, embed.ClusterStateNew, 1, 2)
-	nodes := readyNodes(t, nodeConfig(dir, 1, embed.ClusterStateNew, 1, 2), cfg)
-	nodes[0].write(t, "k")
+	cfg := embedtest.Config(dir, 2, 1, 2)
+	nodes := embedtest.StartAll(t, embedtest.Config(dir, 1, 1, 2), cfg)
+	write(t, nodes[0], "k")
 	nodetest.CloseNodes(t, nodes[1])
 	testaid.Must(t, os.RemoveAll(cfg.DataDir))
 

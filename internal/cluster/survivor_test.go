@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sirupsen/logrus"
-	"github.com/sirupsen/logrus/hooks/test"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
@@ -20,6 +18,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/datadir"
 	"github.com/keelson-io/keelson/internal/storage/repair"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/embedtest"
 	"github.com/keelson-io/keelson/internal/testaid/nodetest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -31,20 +30,19 @@ const firstWAL = "/raft/wal/0000000000000000-0000000000000000.wal"
 func TestForceLostEndOfLog(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodetest.CloseNodes(t, readyNodes(t, configs...)...)
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, configs...)...)
 	file := configs[0].DataDir + firstWAL
 	older, err := os.ReadFile(file)
 	testaid.Must(t, err)
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "acknowledged")
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "acknowledged")
 	nodetest.CloseNodes(t, nodes...)
 	testaid.Must(t, os.WriteFile(file, older, 0o600))
 
 	cfg := forced(configs[0])
-	logger, _ := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	s, err := launch(t.Context(), cfg)
+	s := embedtest.New(t, cfg)
+	err = s.Launch(t.Context())
 	if err == nil {
 		_ = s.Close()
 	}
@@ -54,22 +52,22 @@ func TestForceLostEndOfLog(t *testing.T) {
 	if found := problems(t, cfg.DataDir); !strings.Contains(found, "the end of the Raft log is lost") {
 		t.Errorf("afterwards check finds %q", found)
 	}
-	readyNodes(t, configs[1:]...)[0].hasAll(t, 3, "acknowledged")
+	hasAll(t, embedtest.StartAll(t, configs[1:]...)[0], 3, "acknowledged")
 }
 
 // TestForceTruncatedLog: forcing replaces the log, so it is the last chance to report a truncation.
 func TestForceTruncatedLog(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(testaid.ShortDir(t), 1, embed.ClusterStateNew, 1)
-	n := readyNodes(t, cfg)[0]
-	n.write(t, "k")
+	cfg := embedtest.Config(testaid.ShortDir(t), 1, 1)
+	n := embedtest.StartAll(t, cfg)[0]
+	write(t, n, "k")
 	nodetest.CloseNodes(t, n)
 	data, err := os.ReadFile(cfg.DataDir + firstWAL)
 	testaid.Must(t, err)
 	testaid.Must(t, os.Truncate(cfg.DataDir+firstWAL, int64(len(bytes.TrimRight(data, "\x00"))+7)/8*8))
-	s, hook := start(t, forced(cfg))
-	awaitReady(t, s)
-	for _, e := range hook.AllEntries() {
+	s := embedtest.Start(t, forced(cfg))
+	s.AwaitReady()
+	for _, e := range s.Log.AllEntries() {
 		if strings.Contains(e.Message, "has been truncated") {
 			return
 		}
@@ -81,13 +79,13 @@ func TestForceTruncatedLog(t *testing.T) {
 func TestForceAtAddressOfLostNode(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "k")
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "k")
 	nodetest.CloseNodes(t, nodes...)
 	moved := forced(configs[1])
 	moved.DataDir = configs[0].DataDir
-	readyNodes(t, moved)[0].hasAll(t, 1, "k")
+	hasAll(t, embedtest.StartAll(t, moved)[0], 1, "k")
 }
 
 // TestForceStaleSurvivor: of two survivors among five, only the one with the newer log can be forced.
@@ -95,19 +93,16 @@ func TestForceStaleSurvivor(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	var configs []embed.Config
-	for i := 1; i <= 5; i++ {
-		configs = append(configs, nodeConfig(dir, i, embed.ClusterStateNew, 1, 2, 3, 4, 5))
-	}
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 5)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[1])
-	nodes[0].write(t, "acknowledged")
-	nodes[0].hasAll(t, 5, "acknowledged")
+	write(t, nodes[0], "acknowledged")
+	hasAll(t, nodes[0], 5, "acknowledged")
 	nodetest.CloseNodes(t, nodes[2:]...)
 	refusedStart(t, forced(configs[1]), "could lose acknowledged writes: n1 at")
 	nodetest.CloseNodes(t, nodes[0])
-	startNode(t, configs[1]) // an older log is no reason to refuse
-	readyNodes(t, forced(configs[0]))[0].hasAll(t, 1, "acknowledged")
+	embedtest.Start(t, configs[1]) // an older log is no reason to refuse
+	hasAll(t, embedtest.StartAll(t, forced(configs[0]))[0], 1, "acknowledged")
 }
 
 // TestRescueDamagedNodeThatIsAhead follows the advice for a lost majority whose only undamaged
@@ -116,11 +111,11 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
-	nodes := readyNodes(t, configs...)
+	configs := embedtest.Configs(dir, 3)
+	nodes := embedtest.StartAll(t, configs...)
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "acknowledged")
-	nodes[0].hasAll(t, 3, "acknowledged")
+	write(t, nodes[0], "acknowledged")
+	hasAll(t, nodes[0], 3, "acknowledged")
 	nodetest.CloseNodes(t, nodes[:2]...)
 	damaged := configs[0].DataDir
 	wal, err := os.ReadFile(damaged + firstWAL)
@@ -135,7 +130,7 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 		t.Fatalf("the undamaged node is at revision %d, and the check of the damaged one reports %+v", stale.Revision, report)
 	}
 
-	rescued := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
+	rescued := embedtest.Config(dir, 1, 1)
 	rescued.DataDir = filepath.Join(damaged, "alone")
 	testaid.Must(t, os.Mkdir(rescued.DataDir, 0o700))
 	files, err := filepath.Glob(filepath.Join(damaged, "keelson.db*"))
@@ -145,28 +140,28 @@ func TestRescueDamagedNodeThatIsAhead(t *testing.T) {
 	}
 	_, err = repair.Run(t.Context(), repair.Options{Dir: rescued.DataDir, Bump: 1_000_000_000})
 	testaid.Must(t, err)
-	readyNodes(t, rescued)[0].hasAll(t, 1, "acknowledged")
+	hasAll(t, embedtest.StartAll(t, rescued)[0], 1, "acknowledged")
 }
 
 // TestForceRaisesRevision: a watcher that has seen writes which the survivor lacks is told to list again.
 func TestForceRaisesRevision(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	nodes := readyNodes(t, configs...)
-	nodes[2].write(t, "kept")
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[2], "kept")
 	nodetest.CloseNodes(t, nodes[2])
-	nodes[0].write(t, "lost")
-	seen, err := nodes[0].client.Get(testaid.Context(t), "lost")
+	write(t, nodes[0], "lost")
+	seen, err := nodes[0].Client().Get(testaid.Context(t), "lost")
 	testaid.Must(t, err)
 	nodetest.CloseNodes(t, nodes[:2]...)
 	for _, cfg := range []embed.Config{forced(configs[2]), configs[2]} {
-		survivor := readyNodes(t, cfg)[0]
-		got, err := survivor.client.Get(testaid.Context(t), "", clientv3.WithPrefix())
+		survivor := embedtest.StartAll(t, cfg)[0]
+		got, err := survivor.Client().Get(testaid.Context(t), "", clientv3.WithPrefix())
 		if err != nil || got.Count != 1 || got.Header.Revision/bump.Survivor != 1 {
 			t.Fatalf("the survivor has %v, %v", got, err)
 		}
-		if event := <-survivor.client.Watch(testaid.Context(t), "lost", clientv3.WithRev(seen.Header.Revision+1)); event.CompactRevision == 0 {
+		if event := <-survivor.Client().Watch(testaid.Context(t), "lost", clientv3.WithRev(seen.Header.Revision+1)); event.CompactRevision == 0 {
 			t.Errorf("the watcher gets %v", event)
 		}
 		nodetest.CloseNodes(t, survivor)
@@ -181,20 +176,20 @@ func TestForceRaisesRevision(t *testing.T) {
 func TestForceBesideOtherHistory(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	configs := configsOf(testaid.ShortDir(t))
-	backupID := func(nodes []clusterNode) (id string) {
+	configs := embedtest.Configs(testaid.ShortDir(t), 3)
+	backupID := func(nodes []*embedtest.Node) (id string) {
 		t.Helper()
 		for i, n := range nodes {
-			got, err := n.owner.Now().Log.Name(testaid.Context(t))
+			got, err := n.Owner.Now().Log.Name(testaid.Context(t))
 			if err != nil || i > 0 && got != id {
-				t.Fatalf("the backup ID of %s is %s, %v; another node has %s", n.cfg.Name, got, err, id)
+				t.Fatalf("the backup ID of %s is %s, %v; another node has %s", n.Config.Name, got, err, id)
 			}
 			id = got
 		}
 		return id
 	}
-	nodes := readyNodes(t, configs...)
-	nodes[0].write(t, "real")
+	nodes := embedtest.StartAll(t, configs...)
+	write(t, nodes[0], "real")
 	before := backupID(nodes)
 	nodetest.CloseNodes(t, nodes...)
 	for _, cfg := range configs[1:] {
@@ -202,14 +197,14 @@ func TestForceBesideOtherHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	nodes = readyNodes(t, configs[1:]...)
+	nodes = embedtest.StartAll(t, configs[1:]...)
 	if backupID(nodes) == before {
 		t.Error("the empty cluster has the backup ID of the lost one")
 	}
 	refusedStart(t, forced(configs[0]), "different histories")
 	nodetest.CloseNodes(t, nodes...)
-	nodes = readyNodes(t, forced(configs[0]))
-	nodes[0].hasAll(t, 1, "real")
+	nodes = embedtest.StartAll(t, forced(configs[0]))
+	hasAll(t, nodes[0], 1, "real")
 	if backupID(nodes) != before {
 		t.Error("forcing has changed the backup ID")
 	}
@@ -219,23 +214,23 @@ func TestForceAtNewAddress(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	old := nodeConfig(dir, 1, embed.ClusterStateNew, 1)
-	nodetest.CloseNodes(t, readyNodes(t, old)...)
-	moved := nodeConfig(dir, 5, embed.ClusterStateNew, 5)
+	old := embedtest.Config(dir, 1, 1)
+	nodetest.CloseNodes(t, embedtest.StartAll(t, old)...)
+	moved := embedtest.Config(dir, 5, 5)
 	moved.DataDir = old.DataDir
-	s, hook := start(t, forced(moved))
-	awaitReady(t, s)
-	advice := regexp.MustCompile(`etcdctl member update (\w+) --peer-urls=(\S+)$`).FindStringSubmatch(testaid.AwaitLine(t, hook, "etcdctl member update"))
+	s := embedtest.Start(t, forced(moved))
+	s.AwaitReady()
+	advice := regexp.MustCompile(`etcdctl member update (\w+) --peer-urls=(\S+)$`).FindStringSubmatch(testaid.AwaitLine(t, s.Log, "etcdctl member update"))
 	id, err := strconv.ParseUint(advice[1], 16, 64)
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := clientOf(t, s)
+	client := s.Client()
 	if _, err := client.MemberUpdate(testaid.Context(t), id, advice[2:]); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := client.MemberAdd(testaid.Context(t), []string{"unix://" + dir + "/p6"}); err != nil {
 		t.Fatal(err)
 	}
-	readyNodes(t, nodeConfig(dir, 6, embed.ClusterStateExisting, 5, 6))[0].hasAll(t, 2)
+	hasAll(t, embedtest.StartAll(t, embedtest.Joining(dir, 6, 5, 6))[0], 2)
 }

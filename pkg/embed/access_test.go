@@ -25,7 +25,7 @@ func TestAutoTLS(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	var nodes []clusterNode
 	for i := 1; i <= 2; i++ {
-		cfg := nodeConfig(dir, i, ClusterStateNew, 1, 2)
+		cfg := Fixture.Config(dir, i, 1, 2)
 		cfg.ListenClientURLs, cfg.TLS.Auto = []string{"https://127.0.0.1:0"}, true
 		cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
 		cfg.Cluster.PeerTLS.Auto = true
@@ -51,7 +51,7 @@ func TestPeersWithoutCA(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
 	certtest.New(t).Issue(t, dir, "localhost")
-	cfg := nodeConfig(dir, 1, ClusterStateNew, 1)
+	cfg := Fixture.Config(dir, 1, 1)
 	cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
 	cfg.Cluster.PeerTLS = TLS{CertFile: filepath.Join(dir, "localhost.crt"), KeyFile: filepath.Join(dir, "localhost.key")}
 	n := startNode(t, cfg)

@@ -128,7 +128,7 @@ func TestEnableAsksOtherServers(t *testing.T) {
 	for name, configs := range map[string]func(*testing.T) []Config{
 		"cluster": func(t *testing.T) []Config {
 			dir := testaid.ShortDir(t)
-			return []Config{nodeConfig(dir, 1, ClusterStateNew, 1, 2), nodeConfig(dir, 2, ClusterStateNew, 1, 2)}
+			return Fixture.Configs(dir, 2)
 		},
 		"PostgreSQL": func(t *testing.T) []Config {
 			tier.Gate(t)
@@ -203,13 +203,7 @@ func TestEnableWaitsForOtherServers(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	for name, configs := range map[string]func(*testing.T) []Config{
-		"cluster": func(t *testing.T) (all []Config) {
-			dir := testaid.ShortDir(t)
-			for i := range 3 {
-				all = append(all, nodeConfig(dir, i+1, ClusterStateNew, 1, 2, 3))
-			}
-			return all
-		},
+		"cluster": func(t *testing.T) []Config { return Fixture.Configs(testaid.ShortDir(t), 3) },
 		"PostgreSQL": func(t *testing.T) []Config {
 			url := pgtest.ForTest(t).URL("postgres")
 			return []Config{{Name: "n1", Datastore: url}, {Name: "n2", Datastore: url}}

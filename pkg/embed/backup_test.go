@@ -21,7 +21,7 @@ func TestBackupsOfCluster(t *testing.T) {
 	var nodes []clusterNode
 	hooks := make(map[*Server]*test.Hook)
 	for i := range 3 {
-		cfg := nodeConfig(dir, i, ClusterStateNew, 0, 1, 2)
+		cfg := Fixture.Config(dir, i, 0, 1, 2)
 		cfg.Backup = everySecond
 		cfg.Backup.Dir = place
 		s, hook := start(t, cfg)

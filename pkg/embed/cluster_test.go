@@ -1,14 +1,12 @@
 package embed
 
 import (
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,27 +19,10 @@ import (
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
-// clusterNode is a node of a cluster in a test; all of its sockets are in dir.
+// clusterNode gives the tests inside this package access to a node of Fixture.
 type clusterNode struct {
 	*Server
 	client *clientv3.Client
-}
-
-// nodeConfig is that of node number i of those whose numbers are in initial.
-func nodeConfig(dir string, i int, state string, initial ...int) Config {
-	var nodes []string
-	for _, n := range initial {
-		nodes = append(nodes, fmt.Sprintf("n%d=unix://%s/p%d", n, dir, n))
-	}
-	return Config{
-		Name: fmt.Sprint("n", i), DataDir: filepath.Join(dir, fmt.Sprint("n", i)),
-		ListenClientURLs: []string{fmt.Sprintf("unix://%s/c%d", dir, i)},
-		Cluster: ClusterConfig{
-			InitialCluster: strings.Join(nodes, ","), InitialClusterState: state,
-			HeartbeatInterval: 20 * time.Millisecond, ElectionTimeout: 500 * time.Millisecond,
-			AnyReconfig: true, // tests need not wait
-		},
-	}
 }
 
 func startNode(t *testing.T, cfg Config) clusterNode {
@@ -50,41 +31,19 @@ func startNode(t *testing.T, cfg Config) clusterNode {
 	return clusterNode{s, clientOf(t, s)}
 }
 
-// startNodes starts a new cluster of three.
-func startNodes(t *testing.T, dir string) []clusterNode {
+func startNodes(t *testing.T, configs ...Config) (nodes []clusterNode) {
 	t.Helper()
-	var all []clusterNode
-	for i := 1; i <= 3; i++ {
-		all = append(all, startNode(t, nodeConfig(dir, i, ClusterStateNew, 1, 2, 3)))
-	}
-	return all
-}
-
-// raftLog is what tests ask of the log of a node.
-type raftLog interface {
-	Status() raftlog.Status
-	Interrupt()
-}
-
-func raftOf(s *Server) raftLog { return s.backend.newest().data.(raftLog) }
-
-// leaderAmong waits for a leader that all know and returns it and one that is not.
-func leaderAmong(t *testing.T, nodes []clusterNode) (leader, follower clusterNode) {
-	t.Helper()
-	return nodetest.AwaitLeader(t, nodes, func(n clusterNode) raftlog.Status { return raftOf(n.Server).Status() })
-}
-
-// readyNodes starts nodes with these configurations, and waits until all are ready.
-func readyNodes(t *testing.T, configs ...Config) []clusterNode {
-	t.Helper()
-	var nodes []clusterNode
 	for _, cfg := range configs {
 		nodes = append(nodes, startNode(t, cfg))
 	}
-	for _, n := range nodes {
-		awaitReady(t, n.Server)
-	}
 	return nodes
+}
+
+func leaderAmong(t *testing.T, nodes []clusterNode) (leader, follower clusterNode) {
+	t.Helper()
+	return nodetest.AwaitLeader(t, nodes, func(n clusterNode) raftlog.Status {
+		return n.backend.newest().data.(interface{ Status() raftlog.Status }).Status()
+	})
 }
 
 func awaitReady(t *testing.T, s *Server) {
@@ -96,25 +55,12 @@ func awaitReady(t *testing.T, s *Server) {
 	}
 }
 
-// configsOf returns the configurations of a new cluster of three.
-func configsOf(dir string) (configs []Config) {
-	for i := 1; i <= 3; i++ {
-		configs = append(configs, nodeConfig(dir, i, ClusterStateNew, 1, 2, 3))
-	}
-	return configs
-}
-
-func forced(cfg Config) Config {
-	cfg.Cluster.ForceNewCluster = true
-	return cfg
-}
-
 // TestReadyIsPublished: as soon as any signal says that a node is ready, the member list has
 // its client URLs, also after a restart with other ones.
 func TestReadyIsPublished(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	configs := configsOf(dir)
+	configs := Fixture.Configs(dir, 3)
 	signals := []func(*Server) bool{
 		func(s *Server) bool { return answersOK(s, "/readyz") },
 		func(s *Server) bool { return answersOK(s, "/health") },
@@ -151,10 +97,13 @@ func answersOK(s *Server, path string) bool {
 // TestLeftoverForceKeepsHistory: only a flag that is obeyed lets the history restart.
 func TestLeftoverForceKeepsHistory(t *testing.T) {
 	t.Parallel()
-	cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
-	nodetest.CloseNodes(t, readyNodes(t, cfg)...)
-	n := readyNodes(t, forced(cfg))[0]
-	nodetest.CloseNodes(t, n)
+	cfg := Fixture.Config(testaid.ShortDir(t), 1, 1)
+	var n *Server
+	for _, cfg.Cluster.ForceNewCluster = range []bool{false, true} {
+		n, _ = start(t, cfg)
+		awaitReady(t, n)
+		nodetest.CloseNodes(t, n)
+	}
 	if n.backend.aboutToForce() {
 		t.Error("a leftover flag counts as obeyed")
 	}
@@ -162,18 +111,6 @@ func TestLeftoverForceKeepsHistory(t *testing.T) {
 	if !n.backend.aboutToForce() {
 		t.Error("a new flag counts as ignored")
 	}
-}
-
-// withPeerTLS gives the node of cfg a certificate of ca, whose common name is the node's name.
-func withPeerTLS(t *testing.T, cfg Config, ca *certtest.Authority, dir string) Config {
-	t.Helper()
-	ca.Write(t, filepath.Join(dir, "peer-ca.crt"))
-	ca.IssueAs(t, dir, cfg.Name, func(c *x509.Certificate) { c.DNSNames = []string{"localhost"} })
-	cfg.Cluster.InitialCluster = strings.ReplaceAll(cfg.Cluster.InitialCluster, "unix://", "unixs://")
-	cfg.Cluster.PeerTLS = TLS{
-		CertFile: filepath.Join(dir, cfg.Name+".crt"), KeyFile: filepath.Join(dir, cfg.Name+".key"), TrustedCAFile: filepath.Join(dir, "peer-ca.crt"),
-	}
-	return cfg
 }
 
 // TestPeerWarnings: each setting that lets clients get around their rights is warned of when
@@ -184,7 +121,7 @@ func TestPeerWarnings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, ca := testaid.ShortDir(t), certtest.New(t)
-			cfg := withPeerTLS(t, nodeConfig(dir, 1, ClusterStateNew, 1), ca, dir)
+			cfg := Fixture.WithPeerTLS(t, Fixture.Config(dir, 1, 1), ca, dir)
 			switch name {
 			case "http":
 				cfg.Cluster.InitialCluster, cfg.Cluster.PeerTLS = "n1=http://127.0.0.1:0", TLS{}

@@ -105,7 +105,7 @@ func TestClusterIDOfGrownCluster(t *testing.T) {
 	t.Parallel()
 	for _, want := range []uint64{idOfPod1, idReleased} {
 		dir := testaid.ShortDir(t)
-		cfg := nodeConfig(dir, 1, ClusterStateNew, 1)
+		cfg := Fixture.Config(dir, 1, 1)
 		s := sqliteStore(t)
 		cfg.DataDir = s.cfg.DataDir
 		expectIDAtStart(t, withToken(s.cfg, "pod-1"), "alone", idOfPod1)
@@ -115,7 +115,7 @@ func TestClusterIDOfGrownCluster(t *testing.T) {
 		first := startNode(t, cfg)
 		expectID(t, first, "as the first node", want)
 		testaid.Must(t, errorOf(first.client.MemberAdd(testaid.Context(t), []string{"unix://" + filepath.Join(dir, "p2")})))
-		second := startNode(t, nodeConfig(dir, 2, ClusterStateExisting, 1, 2))
+		second := startNode(t, Fixture.Joining(dir, 2, 1, 2))
 		etcdtest.AwaitNames(testaid.Context(t), t, first.client, 2)
 		expectID(t, second, "on the node that joined", want)
 		testaid.Must(t, second.Close())
@@ -130,7 +130,7 @@ func TestClusterIDOfNewCluster(t *testing.T) {
 	dir := testaid.ShortDir(t)
 	alone, _ := start(t, Config{DataDir: filepath.Join(dir, "n1")})
 	testaid.Must(t, alone.Close())
-	nodes := startNodes(t, dir)
+	nodes := startNodes(t, Fixture.Configs(dir, 3)...)
 	want, _ := nodes[0].backend.node.IDs()
 	for _, n := range nodes {
 		expectID(t, n, n.set.Name, want)

@@ -72,12 +72,9 @@ func TestRestoreIfEmpty(t *testing.T) {
 func TestContinuousBackupOfCluster(t *testing.T) {
 	t.Parallel()
 	dir, place := testaid.ShortDir(t), t.TempDir()
-	var nodes []clusterNode
-	for i := range 3 {
-		cfg := nodeConfig(dir, i, ClusterStateNew, 0, 1, 2)
+	nodes := startNodes(t, Fixture.Configs(dir, 3, func(cfg *Config) {
 		cfg.Backup = BackupConfig{Continuous: place, ContinuousInterval: 20 * time.Millisecond}
-		nodes = append(nodes, startNode(t, cfg))
-	}
+	})...)
 	leader, follower := leaderAmong(t, nodes)
 	put := func(key string) (revision int64) {
 		testaid.Eventually(t, "a put succeeds", func() bool {
@@ -112,7 +109,7 @@ func TestRestoredClusterTakesOverItsBackup(t *testing.T) {
 	nodetest.AwaitShipped(t, settings.Continuous, etcdtest.PutSome(t, clientOf(t, s), "a"))
 	testaid.Must(t, s.Close())
 
-	cfg := nodeConfig(dir, 0, ClusterStateNew, 0)
+	cfg := Fixture.Config(dir, 0, 0)
 	cfg.Backup = settings
 	cfg.Backup.RestoreIfEmpty, cfg.Backup.RestoreOrigin = true, "any"
 	node := startNode(t, cfg)

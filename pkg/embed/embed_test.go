@@ -19,37 +19,18 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/endpoint"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/pkg/drivers/sqlite"
-	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
 // start starts a server on cfg, in a directory of its own unless cfg has one,
 // and on a unix socket there unless cfg says where.
 func start(t *testing.T, cfg Config) (*Server, *test.Hook) {
 	t.Helper()
-	if cfg.DataDir == "" {
-		cfg.DataDir = testaid.ShortDir(t)
-	}
-	if cfg.ListenClientURLs == nil {
-		cfg.ListenClientURLs = []string{"unix://" + filepath.Join(cfg.DataDir, "k.sock")}
-	}
-	logger, hook := test.NewNullLogger()
-	cfg.Logger = logrus.NewEntry(logger)
-	s, err := Start(context.Background(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil && !errors.Is(err, eventlog.ErrRemoved) && !errors.Is(err, raftlog.ErrInterrupted) {
-			t.Errorf("close: %v", err)
-		}
-	})
-	return s, hook
+	return Fixture.Start(t, cfg)
 }
 
 func clientOf(t *testing.T, s *Server) *clientv3.Client {

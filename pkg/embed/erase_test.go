@@ -17,6 +17,8 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
+var realSegment = wal.SegmentSizeBytes // before TestMain lowers it
+
 const deletedValue = "TOPSECRET"
 
 // filesWithDeleted returns the files below dir that contain deletedValue.
@@ -69,9 +71,10 @@ func TestDeletedValuesLeaveDirectory(t *testing.T) {
 // Raft log drops them as docs/purge.md says.
 func TestDeletedValuesLeaveNode(t *testing.T) {
 	tier.Gate(t)
+	small := wal.SegmentSizeBytes
 	wal.SegmentSizeBytes = realSegment
-	t.Cleanup(func() { wal.SegmentSizeBytes = smallSegment })
-	cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
+	t.Cleanup(func() { wal.SegmentSizeBytes = small })
+	cfg := Fixture.Config(testaid.ShortDir(t), 1, 1)
 	n := startNode(t, cfg)
 	eraseSecrets(t, n)
 	if found := filesWithDeleted(t, cfg.DataDir); len(found) != 1 || filepath.Dir(found[0]) != "raft/wal" {

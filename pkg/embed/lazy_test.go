@@ -89,7 +89,7 @@ func TestSettingsOfAnotherDatastore(t *testing.T) {
 	if err := (Config{DataDir: testaid.ShortDir(t), LazySync: -time.Second}).Validate(); !errors.Is(err, ErrConfig) {
 		t.Errorf("a negative time: %v", err)
 	}
-	for isNode, cfg := range map[bool]Config{false: {}, true: nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)} {
+	for isNode, cfg := range map[bool]Config{false: {}, true: Fixture.Config(testaid.ShortDir(t), 1, 1)} {
 		cfg.LazySync = time.Minute
 		s, logged := start(t, cfg)
 		_, defers := s.backend.newest().data.(driver.LazyLog)

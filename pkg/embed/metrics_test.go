@@ -104,10 +104,10 @@ func TestSameMetrics(t *testing.T) {
 			return s
 		}, sqliteOnly, mysqlOnly},
 		{"a cluster of one", func(t *testing.T) *Server {
-			return startNode(t, nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)).Server
+			return startNode(t, Fixture.Config(testaid.ShortDir(t), 1, 1)).Server
 		}, "", clusterOnly},
 		{"a cluster of three", func(t *testing.T) *Server {
-			return startNodes(t, testaid.ShortDir(t))[0].Server
+			return startNodes(t, Fixture.Configs(testaid.ShortDir(t), 3)...)[0].Server
 		}, "", clusterOnly + "|" + othersOnly},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
@@ -171,10 +171,10 @@ func TestSlowWritesAreExplained(t *testing.T) {
 	t.Parallel()
 	for want, config := range map[string]func(*testing.T) Config{
 		"the disk is slow":                func(*testing.T) Config { return Config{} },
-		"the disks of the nodes are slow": func(t *testing.T) Config { return nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1) },
+		"the disks of the nodes are slow": func(t *testing.T) Config { return Fixture.Config(testaid.ShortDir(t), 1, 1) },
 		"the database is slow":            func(t *testing.T) Config { return Config{Datastore: pgtest.ForTest(t).URL("postgres")} },
 		"a failover has waited for the witness": func(t *testing.T) Config {
-			cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
+			cfg := Fixture.Config(testaid.ShortDir(t), 1, 1)
 			cfg.Cluster.Witness = t.TempDir()
 			return cfg
 		},

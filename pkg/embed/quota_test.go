@@ -30,7 +30,7 @@ func TestUserQuota(t *testing.T) {
 		},
 		"through a follower": func(t *testing.T) *Server {
 			dir := testaid.ShortDir(t)
-			nodes := []clusterNode{startNode(t, limited(nodeConfig(dir, 1, ClusterStateNew, 1, 2))), startNode(t, limited(nodeConfig(dir, 2, ClusterStateNew, 1, 2)))}
+			nodes := startNodes(t, limited(Fixture.Config(dir, 1, 1, 2)), limited(Fixture.Config(dir, 2, 1, 2)))
 			_, follower := leaderAmong(t, nodes)
 			return follower.Server
 		},
@@ -110,9 +110,9 @@ func TestStartAboveQuota(t *testing.T) {
 func TestQuotaOfFollower(t *testing.T) {
 	t.Parallel()
 	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
-	small := nodeConfig(dir, 2, ClusterStateNew, 1, 2)
+	small := Fixture.Config(dir, 2, 1, 2)
 	small.QuotaBackendBytes = 1 << 20
-	nodes := []clusterNode{startNode(t, nodeConfig(dir, 1, ClusterStateNew, 1, 2)), startNode(t, small)}
+	nodes := startNodes(t, Fixture.Config(dir, 1, 1, 2), small)
 	leaderAmong(t, nodes)
 	c := clientOf(t, nodes[1].Server)
 	_, _ = c.MoveLeader(ctx, nodes[0].backend.memberID) // fails if that node leads already

@@ -20,7 +20,7 @@ func TestPeerAutoTLSWithCA(t *testing.T) {
 	ca, _, err := listen.SelfSigned(filepath.Join(testaid.ShortDir(t), "ca"), "machine", nil, 1)
 	testaid.Must(t, err)
 	for _, file := range []string{"", ca} {
-		cfg := nodeConfig(testaid.ShortDir(t), 1, ClusterStateNew, 1)
+		cfg := Fixture.Config(testaid.ShortDir(t), 1, 1)
 		cfg.Cluster.InitialCluster = strings.Replace(cfg.Cluster.InitialCluster, "unix:", "unixs:", 1)
 		cfg.Cluster.PeerTLS.Auto, cfg.Cluster.PeerTLS.TrustedCAFile = true, file
 		s, hook := start(t, cfg)

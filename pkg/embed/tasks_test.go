@@ -36,7 +36,7 @@ func TestEveryGoroutineHasARow(t *testing.T) {
 		"memory":     func(*testing.T) []Config { return []Config{{Datastore: "memory://"}} },
 		"PostgreSQL": func(t *testing.T) []Config { return shared(pgtest.ForTest(t).URL("postgres")) },
 		"MySQL":      func(t *testing.T) []Config { return shared(mytest.ForTest(t).URL("keelson")) },
-		"cluster":    func(t *testing.T) []Config { return configsOf(testaid.ShortDir(t)) },
+		"cluster":    func(t *testing.T) []Config { return Fixture.Configs(testaid.ShortDir(t), 3) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

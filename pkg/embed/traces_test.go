@@ -212,13 +212,10 @@ func TestTracesThroughLeader(t *testing.T) {
 	t.Parallel()
 	collector := newCollector(t)
 	dir := testaid.ShortDir(t)
-	var nodes []clusterNode
-	for i := 1; i <= 3; i++ {
-		cfg := nodeConfig(dir, i, ClusterStateNew, 1, 2, 3)
+	nodes := startNodes(t, Fixture.Configs(dir, 3, func(cfg *Config) {
 		cfg.Tracing = tracedConfig(collector, 0)
 		cfg.Tracing.InstanceID = cfg.Name
-		nodes = append(nodes, startNode(t, cfg))
-	}
+	})...)
 	leader, follower := leaderAmong(t, nodes)
 	ctx := in(testaid.Context(t), callersTrace, callersSpan, true)
 	if _, err := follower.client.Put(ctx, "k", "v"); err != nil {

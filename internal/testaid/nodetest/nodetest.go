@@ -1,4 +1,5 @@
-// Package nodetest has helpers for tests that run whole servers in their own process.
+// Package nodetest has helpers for tests that run whole servers in their own process. Unlike embedtest,
+// it does not import embed, so the tests inside that package can use it.
 package nodetest
 
 import (
@@ -18,6 +19,7 @@ import (
 	"github.com/keelson-io/keelson/internal/backup/lineage"
 	"github.com/keelson-io/keelson/internal/storage/objstore"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/pkg/raftlog"
 )
 
@@ -92,15 +94,9 @@ func Metrics(t *testing.T, endpoint string) string {
 // AwaitLeader waits until all nodes know the same leader, and returns it and another node.
 func AwaitLeader[N any](t *testing.T, nodes []N, status func(N) raftlog.Status) (leader, follower N) {
 	t.Helper()
-	testaid.Eventually(t, "all nodes know the leader", func() bool {
-		i := slices.IndexFunc(nodes, func(n N) bool { return status(n).Leads })
-		if i < 0 {
-			return false
-		}
-		leader, follower = nodes[i], nodes[(i+1)%len(nodes)]
-		id := status(leader).Leader
-		disputed := slices.ContainsFunc(nodes, func(n N) bool { return status(n).Leader != id })
-		return id != 0 && !disputed && status(leader).Leads
+	return clustertest.Leader(t, nodes, func(n N) bool {
+		own := status(n)
+		disputed := slices.ContainsFunc(nodes, func(other N) bool { return status(other).Leader != own.Leader })
+		return own.Leads && own.Leader != 0 && !disputed && status(n).Leads
 	})
-	return leader, follower
 }
