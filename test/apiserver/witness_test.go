@@ -3,7 +3,6 @@ package apiserver
 import (
 	"context"
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -19,20 +19,8 @@ import (
 // every object, while the other machine's keelson is dead.
 func TestTwoNodes(t *testing.T) {
 	tier.Full(t)
-	dir, share := harness.TempDir(t), harness.TempDir(t)
-	var nodes []*harness.Server
-	var starting sync.WaitGroup
-	for _, name := range []string{"a", "b"} {
-		s := harness.NewServer(t, harness.Keelson, harness.KeelsonBinary(t), "--datastore", "sqlite", "--name", name, "--witness", share,
-			"--initial-cluster", fmt.Sprintf("a=unix://%s/a,b=unix://%[1]s/b", dir))
-		nodes = append(nodes, s)
-		starting.Go(func() {
-			if err := s.TryRestart(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	starting.Wait()
+	members, share := clustertest.NewMembers(harness.TempDir(t), "a", "b"), harness.TempDir(t)
+	nodes := clustertest.Start(harness.NewNodes(t, members, "--datastore", "sqlite", "--witness", share)...)
 	planes := []*cluster{startOn(t, nodes[0]), startOn(t, nodes[1])}
 
 	var names []string

@@ -11,13 +11,14 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -65,19 +66,7 @@ func startClusterWith(t *testing.T, n int, prepare func(i int, x *node)) *cluste
 		x.Server = c.server(x, "--initial-cluster", initial)
 		prepare(i, x)
 	}
-	var starting sync.WaitGroup
-	for _, x := range c.nodes {
-		starting.Go(func() { // a node is healthy only once there is a leader
-			if err := x.TryRestart(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	starting.Wait()
-	if t.Failed() {
-		t.FailNow()
-	}
-	for _, x := range c.nodes {
+	for _, x := range clustertest.Start(c.nodes...) {
 		x.client = faults.NewClient(t, x.Endpoint)
 	}
 	return c
@@ -105,11 +94,11 @@ func (x *node) peerURL() string { return "unix://" + x.proxy.Socket() }
 
 // urls returns the value of --initial-cluster for nodes.
 func (c *cluster) urls(nodes ...*node) string {
-	var urls []string
+	var members clustertest.Members
 	for _, x := range nodes {
-		urls = append(urls, x.name+"="+x.peerURL())
+		members = append(members, clustertest.Member{Name: x.name, PeerURL: x.peerURL()})
 	}
-	return strings.Join(urls, ",")
+	return members.InitialCluster()
 }
 
 func (x *node) status(ctx context.Context) (*clientv3.StatusResponse, error) {
@@ -126,42 +115,20 @@ func (x *node) leads(ctx context.Context) bool {
 // leader waits until a majority of the nodes follows one leader, and returns it.
 func (c *cluster) leader() *node {
 	c.t.Helper()
-	var found *node
-	harness.Eventually(c.t, "there is a leader", func() bool {
-		for _, x := range c.nodes {
-			try, cancel := context.WithTimeout(c.t.Context(), time.Second)
-			_, err := x.client.Get(try, "leader")
-			cancel()
-			if err == nil && x.leads(c.t.Context()) {
-				found = x
-				return true
-			}
-		}
-		return false
+	leader, _ := clustertest.Leader(c.t, c.nodes, func(x *node) bool {
+		try, cancel := context.WithTimeout(c.t.Context(), time.Second)
+		defer cancel()
+		_, err := x.client.Get(try, "leader")
+		return err == nil && x.leads(c.t.Context())
 	})
-	return found
+	return leader
 }
 
 // others returns all nodes except those of.
 func (c *cluster) others(of ...*node) []*node { return without(c.nodes, of...) }
 
 func without(nodes []*node, of ...*node) []*node {
-	var rest []*node
-	for _, x := range nodes {
-		if !contains(of, x) {
-			rest = append(rest, x)
-		}
-	}
-	return rest
-}
-
-func contains(nodes []*node, x *node) bool {
-	for _, other := range nodes {
-		if other == x {
-			return true
-		}
-	}
-	return false
+	return slices.DeleteFunc(slices.Clone(nodes), func(x *node) bool { return slices.Contains(of, x) })
 }
 
 func names(nodes []*node) string {

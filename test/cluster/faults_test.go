@@ -3,11 +3,11 @@ package cluster
 import (
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -114,14 +114,6 @@ func (c *cluster) killTogether(load *faults.Load, nodes ...*node) {
 	for _, x := range nodes {
 		faults.Signal(c.t, x.Server, syscall.SIGKILL)
 	}
-	var starting sync.WaitGroup
-	for _, x := range nodes {
-		starting.Go(func() {
-			if err := x.TryRestart(); err != nil {
-				c.t.Errorf("%s: %v", x.name, err)
-			}
-		})
-	}
-	starting.Wait()
+	clustertest.Start(nodes...)
 	c.serve("kill -9 of "+names(nodes)+" together", c.nodes...)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -36,17 +36,20 @@ type siteServer struct {
 	settings                      []string // that a restore needs too
 	flags                         []string
 	client                        *clientv3.Client
+	site                          *site // set by start
 }
 
 const threeNodes = "three nodes"
 
 func newSite(t *testing.T, kind string) *site {
 	s := &site{t: t, dir: harness.TempDir(t)}
+	members := clustertest.NewMembers(s.dir, "n0", "n1", "n2")
+	members.UseTLS()
 	count, common := 1, []string(nil)
-	peer := func(i int) string { return fmt.Sprintf("unixs://%s/peer%d", s.dir, i) }
 	switch kind {
 	case threeNodes:
-		count, common = 3, []string{"--token-file", newToken(t), "--cluster-size=3", "--join", strings.Join([]string{peer(0), peer(1), peer(2)}, ",")}
+		peers := members[0].PeerURL + "," + members[1].PeerURL + "," + members[2].PeerURL
+		count, common = 3, []string{"--token-file", newToken(t), "--cluster-size=3", "--join", peers}
 	case "PostgreSQL":
 		db := harness.StartPostgres(t)
 		count, common, s.database, s.databaseDir = 2, []string{"--datastore", db.URL("keelson")}, db, db.Dir
@@ -54,13 +57,12 @@ func newSite(t *testing.T, kind string) *site {
 		db := harness.StartMySQL(t)
 		count, common, s.database, s.databaseDir = 2, []string{"--datastore", db.URL("keelson")}, db, db.Dir
 	}
-	for i := range count {
-		x := &siteServer{name: fmt.Sprint("n", i), program: harness.KeelsonBinary(t), flags: []string{"--history-retention=24h"}}
-		x.data = filepath.Join(s.dir, x.name)
-		x.endpoint = "unix://" + x.data + ".sock"
+	for _, m := range members[:count] {
+		x := &siteServer{name: m.Name, data: m.DataDir, endpoint: m.ClientURL, program: harness.KeelsonBinary(t)}
+		x.flags = []string{"--history-retention=24h"}
 		x.settings = append([]string{"--name", x.name, "--data-dir", x.data}, common...)
 		if kind == threeNodes {
-			x.settings = append(x.settings, "--listen-peer-urls", peer(i), "--initial-advertise-peer-urls", peer(i))
+			x.settings = append(x.settings, "--listen-peer-urls", m.PeerURL, "--initial-advertise-peer-urls", m.PeerURL)
 		}
 		s.servers = append(s.servers, x)
 		t.Cleanup(func() {
@@ -75,19 +77,26 @@ func newSite(t *testing.T, kind string) *site {
 func (s *site) start(servers ...*siteServer) {
 	s.t.Helper()
 	for _, x := range servers {
-		x.Process = harness.StartProcess(s.t, s.dir, x.name, x.program, slices.Concat(x.settings, x.flags, []string{"--bcrypt-cost=4", "--listen-client-urls", x.endpoint})...)
+		x.site = s
 	}
-	for _, x := range servers {
-		faults.Retry(s.t, x.name+" listens", func(ctx context.Context) error {
-			conn, err := harness.DialUnix(ctx, x.data+".sock")
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		})
-		x.client = faults.NewClient(s.t, x.endpoint)
-		s.revision(x)
-	}
+	clustertest.Start(servers...)
+}
+
+func (x *siteServer) Start() {
+	args := slices.Concat(x.settings, x.flags, []string{"--bcrypt-cost=4", "--listen-client-urls", x.endpoint})
+	x.Process = harness.StartProcess(x.site.t, x.site.dir, x.name, x.program, args...)
+}
+
+func (x *siteServer) AwaitReady() {
+	faults.Retry(x.site.t, x.name+" listens", func(ctx context.Context) error {
+		conn, err := harness.DialUnix(ctx, strings.TrimPrefix(x.endpoint, "unix://"))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	x.client = faults.NewClient(x.site.t, x.endpoint)
+	x.site.revision(x)
 }
 
 func (s *site) stop(servers ...*siteServer) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -80,7 +81,7 @@ func half(order []*node) int { return (len(order) - 1) / 2 }
 func split(name string, at func([]*node) int, majority func([]*node) []*node) partition {
 	return partition{name, func(c *cluster, order []*node) map[link]bool {
 		side := order[:at(order)]
-		return c.unless(func(a, b *node) bool { return contains(side, a) == contains(side, b) })
+		return c.unless(func(a, b *node) bool { return slices.Contains(side, a) == slices.Contains(side, b) })
 	}, majority}
 }
 
@@ -125,7 +126,7 @@ func bridge(c *cluster, order []*node, at int) map[link]bool {
 	rest := without(order, order[at])
 	side := rest[:len(rest)/2]
 	return c.unless(func(a, b *node) bool {
-		return a == order[at] || b == order[at] || contains(side, a) == contains(side, b)
+		return a == order[at] || b == order[at] || slices.Contains(side, a) == slices.Contains(side, b)
 	})
 }
 

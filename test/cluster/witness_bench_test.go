@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -20,37 +20,22 @@ import (
 type benchCluster []*node
 
 func startBenchCluster(b *testing.B, size int) (c benchCluster) {
-	dir, share := harness.TempDir(b), harness.TempDir(b)
-	var initial []string
-	for i := range size {
-		initial = append(initial, fmt.Sprintf("n%d=unix://%s", i, filepath.Join(dir, fmt.Sprint(i))))
+	members := clustertest.NewMembers(harness.TempDir(b), []string{"n0", "n1", "n2"}[:size]...)
+	for i, s := range harness.NewNodes(b, members, "--witness", harness.TempDir(b)) {
+		c = append(c, &node{Server: s, name: members[i].Name, client: faults.NewClient(b, s.Endpoint)})
 	}
-	var starting sync.WaitGroup
-	for i := range size {
-		x := &node{name: fmt.Sprint("n", i)}
-		x.Server = harness.NewServer(b, harness.Keelson, harness.KeelsonBinary(b), "--name", x.name, "--initial-cluster", strings.Join(initial, ","), "--witness", share)
-		x.client, c = faults.NewClient(b, x.Endpoint), append(c, x)
-		starting.Go(func() {
-			if err := x.TryRestart(); err != nil {
-				b.Error(err)
-			}
-		})
-	}
-	starting.Wait()
-	return c
+	return clustertest.Start(c...)
 }
 
 // healthy waits until any node may fail, and returns the leader and a follower.
 func (c benchCluster) healthy(b *testing.B) (leader, follower *node) {
-	at := -1
-	harness.Eventually(b, "all nodes serve", func() bool {
-		at = slices.IndexFunc(c, func(x *node) bool { return x.leads(b.Context()) })
-		return at >= 0 && !slices.ContainsFunc(c, func(x *node) bool { return !x.serves(b.Context()) })
+	leader, follower = clustertest.Leader(b, c, func(x *node) bool {
+		return x.leads(b.Context()) && !slices.ContainsFunc(c, func(x *node) bool { return !x.serves(b.Context()) })
 	})
 	if len(c) == 2 {
 		harness.AwaitFailover(b, c[0].Server, c[1].Server)
 	}
-	return c[at], c[(at+1)%len(c)]
+	return leader, follower
 }
 
 // BenchmarkWitness compares two nodes and a witness in a directory with three nodes.

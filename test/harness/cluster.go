@@ -3,14 +3,10 @@ package harness
 import (
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
-)
 
-// clusterNodes is the number of nodes in a cluster.
-const clusterNodes = 3
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
+)
 
 // InCluster reports whether KEELSON_TEST_DATASTORE makes tests run in clusters.
 func InCluster() bool { return os.Getenv("KEELSON_TEST_DATASTORE") == "cluster" }
@@ -26,18 +22,14 @@ func inCluster(backend Backend) bool {
 // and waits until they are healthy.
 func StartCluster(t testing.TB, backend Backend, args ...string) []*Server {
 	t.Helper()
-	nodes := newNodes(t, backend, program(t, backend), args)
-	var starting sync.WaitGroup
-	for _, s := range nodes { // none is healthy before a majority runs
-		starting.Go(func() {
-			if err := s.TryRestart(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	starting.Wait()
-	if t.Failed() {
-		t.FailNow()
+	return clustertest.Start(newNodes(t, backend, program(t, backend), args)...)
+}
+
+// NewNodes returns a keelson for each member, with default timing and a directory of its own. None runs yet.
+func NewNodes(t testing.TB, members clustertest.Members, args ...string) (nodes []*Server) {
+	t.Helper()
+	for _, m := range members {
+		nodes = append(nodes, NewServer(t, Keelson, KeelsonBinary(t), append(members.Flags(m.Name), args...)...))
 	}
 	return nodes
 }
@@ -48,30 +40,21 @@ func StartCluster(t testing.TB, backend Backend, args ...string) []*Server {
 func newNodes(t testing.TB, backend Backend, program string, settings []string) []*Server {
 	t.Helper()
 	dir := TempDir(t)
-	var nodes []*Server
-	var initial []string
-	for i := range clusterNodes {
-		number := fmt.Sprint(i)
-		if i == 0 {
-			number = "" // like a server without a cluster
+	members := clustertest.NewMembers(dir, "node0", "node1", "node2")
+	if backend == Etcd {
+		for i := range members {
+			members[i].PeerURL = fmt.Sprint("unix://peer:", i)
 		}
-		s := newServer(t, backend, program, dir, number)
-		peer := "unix://" + filepath.Join(dir, fmt.Sprint("peer", i))
-		if backend == Etcd {
-			peer = fmt.Sprint("unix://peer:", i)
-		}
-		name := fmt.Sprint("node", i)
-		initial = append(initial, name+"="+peer)
-		s.args = append(s.args, "--name", name, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
+	}
+	nodes := make([]*Server, len(members))
+	for i, number := range []string{"", "1", "2"} { // the first is like a server without a cluster
+		s, m := newServer(t, backend, program, dir, number), members[i]
+		s.AddArgs(append(members.Flags(m.Name), "--listen-peer-urls", m.PeerURL, "--initial-advertise-peer-urls", m.PeerURL)...)
 		// This is the longest timeout with which a lease may be as short as without a
 		// cluster. A long timeout avoids elections on a busy machine.
-		s.args = append(s.args, "--heartbeat-interval", "50", "--election-timeout", "1300")
-		s.args = append(s.args, settings...)
-		nodes = append(nodes, s)
-	}
-	for _, s := range nodes {
-		s.Nodes = nodes
-		s.args = append(s.args, "--initial-cluster", strings.Join(initial, ","))
+		s.AddArgs("--heartbeat-interval", "50", "--election-timeout", "1300")
+		s.AddArgs(settings...)
+		nodes[i], s.Nodes = s, nodes
 	}
 	return nodes
 }

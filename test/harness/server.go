@@ -103,7 +103,7 @@ func NewServer(t testing.TB, backend Backend, program string, args ...string) *S
 	if inCluster(backend) && !slices.Contains(args, "--initial-cluster") && !slices.Contains(args, "--datastore") {
 		nodes := newNodes(t, backend, program, args)
 		for _, other := range nodes[1:] {
-			other.start()
+			other.Start()
 			other.watch()
 		}
 		return nodes[0]
@@ -153,17 +153,25 @@ func newServer(t testing.TB, backend Backend, program, dir, number string) *Serv
 // data, and waits until it is healthy.
 func (s *Server) Restart() {
 	s.t.Helper()
-	if err := s.TryRestart(); err != nil {
-		s.t.Fatal(err)
-	}
+	s.Start()
+	s.AwaitReady()
 }
 
 // TryRestart is Restart for other goroutines than that of the test.
 func (s *Server) TryRestart() error {
-	if s.Process != nil {
-		s.Kill()
+	s.Start()
+	return s.awaitHealth()
+}
+
+// AwaitReady implements clustertest.Node.
+func (s *Server) AwaitReady() {
+	s.t.Helper()
+	if err := s.awaitHealth(); err != nil {
+		s.t.Fatal(err)
 	}
-	s.start()
+}
+
+func (s *Server) awaitHealth() error {
 	err := s.WaitReady(patience, func(ctx context.Context) error {
 		status, body, err := s.Get(ctx, "/health?exclude=NOSPACE")
 		if err == nil && status != http.StatusOK {
@@ -184,9 +192,12 @@ func (s *Server) watch() {
 	}
 }
 
-// start starts the process, but does not wait until it is healthy.
-func (s *Server) start() {
+// Start implements clustertest.Node. It kills the process if it still runs.
+func (s *Server) Start() {
 	s.t.Helper()
+	if s.Process != nil {
+		s.Kill()
+	}
 	s.Process = StartProcess(s.t, s.Dir, s.name, s.Program, s.args...)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -14,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/test/harness"
 )
 
@@ -29,33 +29,20 @@ func startServers(t *testing.T) (metrics []string) {
 	}
 	dir, address := harness.TempDir(t), harness.FreeAddress(t)
 	var servers []*harness.Server
-	var peers []string
-	for _, name := range []string{"a", "b", "c"} {
-		peers = append(peers, name+"=unix://"+filepath.Join(dir, name))
+	three, two := clustertest.NewMembers(dir, "a", "b", "c"), clustertest.NewMembers(dir, "d", "e")
+	for _, m := range three {
+		servers = append(servers, server(append(three.Flags(m.Name), "--snapshot-schedule=@daily",
+			"--snapshot-dir="+filepath.Join(dir, "backups"), "--continuous-backup="+filepath.Join(dir, "log"))...))
 	}
-	for _, peer := range peers {
-		name, url, _ := strings.Cut(peer, "=")
-		servers = append(servers, server("--name="+name, "--listen-peer-urls="+url, "--initial-advertise-peer-urls="+url,
-			"--initial-cluster", strings.Join(peers, ","), "--snapshot-schedule=@daily", "--snapshot-dir="+filepath.Join(dir, "backups"),
-			"--continuous-backup="+filepath.Join(dir, "log")))
-	}
-	for _, name := range []string{"d", "e"} {
-		servers = append(servers, server("--name="+name, "--witness="+dir, "--initial-cluster", "d=unix://"+dir+"/d,e=unix://"+dir+"/e"))
+	for _, m := range two {
+		servers = append(servers, server(append(two.Flags(m.Name), "--witness="+dir)...))
 	}
 	pki := harness.NewPKI(t, dir)
 	onPostgres := server("--datastore", harness.StartPostgres(t).URL("keelson"), "--cert-file="+pki.ServerCert, "--key-file="+pki.ServerKey,
 		"--listen-client-urls=unix://client.sock,https://"+address, "--advertise-client-urls=https://"+address)
 	onMariaDB := server("--datastore", harness.StartMySQL(t).URL("keelson"), "--quota-user-bytes=10000000", "--bcrypt-cost=4",
 		"--history-retention=1h")
-	servers = append(servers, onPostgres, onMariaDB)
-
-	started := make([]error, len(servers))
-	var wg sync.WaitGroup
-	for i, s := range servers { // a node is healthy only together with others
-		wg.Go(func() { started[i] = s.TryRestart() })
-	}
-	wg.Wait()
-	testaid.Must(t, errors.Join(started...))
+	servers = clustertest.Start(append(servers, onPostgres, onMariaDB)...)
 
 	cluster, full := connect(t, servers[0], ""), connect(t, onPostgres, "")
 	addTenant(t, onMariaDB)
@@ -63,6 +50,7 @@ func startServers(t *testing.T) (metrics []string) {
 	testaid.Must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	events := cluster.Watch(ctx, "key")
+	var wg sync.WaitGroup
 	wg.Go(func() {
 		for range events {
 		}

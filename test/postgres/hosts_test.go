@@ -13,6 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -197,19 +198,11 @@ func TestGaleraFirstStarts(t *testing.T) {
 	g := harness.StartGalera(t, 3)
 	for round := range 8 {
 		var instances []*harness.Server
-		var starts sync.WaitGroup
 		for _, n := range g.Nodes {
 			s := harness.NewServer(t, harness.Keelson, harness.KeelsonBinary(t), "--datastore", harness.MySQLServersURL(fmt.Sprint("round", round), n.MySQL))
 			instances = append(instances, s)
-			starts.Go(func() {
-				if err := s.TryRestart(); err != nil {
-					t.Error(err)
-				}
-			})
 		}
-		if starts.Wait(); t.Failed() {
-			return
-		}
+		clustertest.Start(instances...)
 		putKey(t, instances[0], "key")
 		for _, s := range instances {
 			wantKey(t, s, "key", "after the first start")

@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -130,45 +131,20 @@ func TestPostgres(t *testing.T) {
 	}
 }
 
-// cluster starts a node for each directory, with flags that form a cluster if the
-// directories are new.
-func cluster(t *testing.T, names ...string) []*harness.Server {
-	t.Helper()
-	var nodes []*harness.Server
-	for _, name := range names {
-		nodes = append(nodes, newKeelson(t, append(onSQLite, clusterFlags(t, name, names)...)...))
-	}
-	return nodes
-}
-
-var peers = map[string]string{}
-
-func clusterFlags(t *testing.T, name string, names []string) []string {
-	t.Helper()
-	var initial []string
-	for _, n := range names {
-		if peers[t.Name()+n] == "" {
-			peers[t.Name()+n] = "unix://" + filepath.Join(harness.TempDir(t), n+".sock")
-		}
-		initial = append(initial, n+"="+peers[t.Name()+n])
-	}
-	return []string{"--name", name, "--initial-cluster", strings.Join(initial, ",")}
-}
-
 // TestFirstNode makes a restored directory the first node of a cluster.
 func TestFirstNode(t *testing.T) {
 	tier.Full(t)
 	_, h, file := etcdWithHistory(t)
-	nodes := cluster(t, "a")
+	members := clustertest.NewMembers(harness.TempDir(t), "a", "b")
+	nodes := harness.NewNodes(t, members[:1], onSQLite...)
 	keelson(t, "snapshot", "restore", file, "--data-dir", dataDir(nodes[0]))
 	nodes[0].Restart()
 	c := connect(t, nodes[0])
-	flags := clusterFlags(t, "b", []string{"a", "b"})
-	added, err := c.MemberAddAsLearner(t.Context(), []string{peers[t.Name()+"b"]})
+	added, err := c.MemberAddAsLearner(t.Context(), []string{members[1].PeerURL})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second := newKeelson(t, append(append(onSQLite, flags...), "--initial-cluster-state", "existing")...)
+	second := newKeelson(t, slices.Concat(onSQLite, members.Flags("b"), []string{"--initial-cluster-state", "existing"})...)
 	second.Restart()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -194,12 +170,12 @@ func TestFirstNode(t *testing.T) {
 func TestThreeNodes(t *testing.T) {
 	tier.Full(t)
 	_, h, file := etcdWithHistory(t)
-	names := []string{"a", "b", "c"}
-	nodes := cluster(t, names...)
-	for i, name := range names {
-		keelson(t, append([]string{"snapshot", "restore", file, "--data-dir", dataDir(nodes[i])}, clusterFlags(t, name, names)...)...)
+	members := clustertest.NewMembers(harness.TempDir(t), "a", "b", "c")
+	nodes := harness.NewNodes(t, members, onSQLite...)
+	for i, m := range members {
+		keelson(t, append([]string{"snapshot", "restore", file, "--data-dir", dataDir(nodes[i])}, members.Flags(m.Name)...)...)
 	}
-	startAll(t, nodes)
+	clustertest.Start(nodes...)
 	h.same(t, nodes[1])
 	c := faults.NewClient(t, nodes[0].Endpoint)
 	var put *clientv3.PutResponse
@@ -217,9 +193,9 @@ func TestThreeNodes(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "other.db")
 	run(t, harness.Tool(t, "etcdctl"), "--endpoints", h.client.Endpoints()[0], "put", "/one", "more")
 	run(t, harness.Tool(t, "etcdctl"), "--endpoints", h.client.Endpoints()[0], "snapshot", "save", other)
-	keelson(t, append([]string{"snapshot", "restore", other, "--force", "--data-dir", dataDir(nodes[0])}, clusterFlags(t, "a", names)...)...)
+	keelson(t, append([]string{"snapshot", "restore", other, "--force", "--data-dir", dataDir(nodes[0])}, members.Flags("a")...)...)
 	stranger := harness.StartProcess(t, t.TempDir(), "stranger", harness.KeelsonBinary(t), append([]string{
-		"--data-dir", dataDir(nodes[0]), "--listen-client-urls", nodes[0].Endpoint}, clusterFlags(t, "a", names)...)...)
+		"--data-dir", dataDir(nodes[0]), "--listen-client-urls", nodes[0].Endpoint}, members.Flags("a")...)...)
 	const refusal = "this node belongs to cluster"
 	err = stranger.WaitReady(timeout, func(context.Context) error {
 		if !strings.Contains(string(stranger.Log())+string(nodes[1].Log())+string(nodes[2].Log()), refusal) {
@@ -229,19 +205,6 @@ func TestThreeNodes(t *testing.T) {
 	})
 	if err != nil {
 		t.Errorf("%v:\n%s", err, stranger.Log())
-	}
-}
-
-func startAll(t *testing.T, nodes []*harness.Server) {
-	t.Helper()
-	errs := make(chan error)
-	for _, n := range nodes {
-		go func() { errs <- n.TryRestart() }()
-	}
-	for range nodes {
-		if err := <-errs; err != nil {
-			t.Fatal(err)
-		}
 	}
 }
 

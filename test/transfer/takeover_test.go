@@ -1,15 +1,14 @@
 package transfer
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 )
@@ -57,24 +56,17 @@ func TestInEtcdsPlace(t *testing.T) {
 	}
 
 	dir := harness.TempDir(t)
-	path := func(what string, n int) string { return fmt.Sprintf("%s/%s%d", dir, what, n) }
-	var members []string
-	for n := range 3 {
-		members = append(members, fmt.Sprintf("n%d=unix://%s", n, path("peer", n)))
-	}
-	for n := range 3 {
-		same := []string{
-			"--name", fmt.Sprint("n", n), "--data-dir", path("data", n),
-			"--initial-cluster", strings.Join(members, ","), "--initial-advertise-peer-urls", "unix://" + path("peer", n),
-		}
+	members := clustertest.NewMembers(dir, "n0", "n1", "n2")
+	for _, m := range members {
+		same := append(members.Flags(m.Name), "--data-dir", m.DataDir, "--initial-advertise-peer-urls", m.PeerURL)
 		out, err := exec.CommandContext(t.Context(), harness.Tool(t, "etcdutl"), append([]string{"snapshot", "restore", snapshot}, same...)...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("etcdutl: %v, %s", err, out)
 		}
-		harness.StartProcess(t, dir, fmt.Sprint("keelson", n), keelson, append(same, "--import-etcd", "--listen-client-urls", "unix://"+path("client", n))...)
+		harness.StartProcess(t, dir, m.Name, keelson, append(same, "--import-etcd", "--listen-client-urls", m.ClientURL)...)
 	}
-	for n := range 3 {
-		if got := all(t, connect(t, "unix://"+path("client", n))); got != want {
+	for n, m := range members {
+		if got := all(t, connect(t, m.ClientURL)); got != want {
 			t.Errorf("node %d of a restored cluster: %s, want %s", n, got, want)
 		}
 	}

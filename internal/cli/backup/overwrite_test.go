@@ -150,7 +150,7 @@ func TestSnapshotNeverBecomesMarker(t *testing.T) {
 func TestTenantBackupOverServer(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	at, here := " --endpoints="+clitest.StartPair(t).Endpoint(0), t.TempDir()
+	at, here := " --endpoints="+clitest.StartPair(t).Endpoint("n0"), t.TempDir()
 	shop, whole := filepath.Join(here, "shop.db"), filepath.Join(here, "whole.db")
 	clitest.Prints(t, clitest.ExitOK, "tenant create shop"+at)
 	clitest.Prints(t, clitest.ExitOK, "tenant create blog"+at)

@@ -73,13 +73,13 @@ func TestWrittenBackVersionHasNoWriter(t *testing.T) {
 func TestLogOfDirectWrite(t *testing.T) {
 	t.Parallel()
 	p := clitest.StartPair(t)
-	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
+	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint("n0"))}
 	for _, value := range []string{"1", "2"} {
 		s.Set("/registry/configmaps/shop/c", `{"apiVersion":"v1","kind":"ConfigMap","data":{"a":"`+value+`"},"metadata":{"name":"c",`+
 			`"namespace":"shop","creationTimestamp":"2020-01-01T00:00:00Z",`+
 			`"managedFields":[{"manager":"ci","time":"2020-01-01T00:00:00Z","fieldsV1":{"f:data":{}}}]}}`)
 	}
-	prints(t, clitest.ExitOK, "log cm/c -n shop --since=1h --from="+p.Endpoint(0), "unknown", `data.a: "1" → "2"`)
+	prints(t, clitest.ExitOK, "log cm/c -n shop --since=1h --from="+p.Endpoint("n0"), "unknown", `data.a: "1" → "2"`)
 }
 
 func TestLogDatesTerminatingObject(t *testing.T) {

@@ -41,14 +41,14 @@ func TestWithoutMajority(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
-	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
+	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint("n0"))}
 	s.Object("/registry/configmaps/shop/a", "v1", "ConfigMap", "", "")
 	s.Remove("/registry/configmaps/shop/a")
 	s.Set("/k", "value")
-	running := clitest.Visit(t, p.Endpoint(0))
+	running := clitest.Visit(t, p.Endpoint("n0"))
 	running.Shows("2 of 2 answer", true)
-	p.Stop(1)
-	from, file, target := " --from="+p.Endpoint(0), filepath.Join(p.Dir, "survivor.db"), filepath.Join(p.Dir, "imported")
+	p.Stop("n1")
+	from, file, target := " --from="+p.Endpoint("n0"), filepath.Join(p.Dir, "survivor.db"), filepath.Join(p.Dir, "imported")
 	other := clitest.NewStore(t)
 	other.Set("/k", "current")
 	each(
@@ -63,7 +63,7 @@ func TestWithoutMajority(t *testing.T) {
 			clitest.Prints(t, clitest.ExitUnchecked, "check --objects"+from, "0 objects", clitest.StaleText)
 		},
 		func() {
-			clitest.Prints(t, clitest.ExitOK, "snapshot save "+file+" --endpoints="+p.Endpoint(0), "saved", clitest.StaleText)
+			clitest.Prints(t, clitest.ExitOK, "snapshot save "+file+" --endpoints="+p.Endpoint("n0"), "saved", clitest.StaleText)
 		},
 		func() {
 			clitest.Prints(t, clitest.ExitFailed, "import --dial-timeout=2s --to="+target+from, "waiting for", "no leader", "nothing was changed", "keelson snapshot save")
@@ -72,7 +72,7 @@ func TestWithoutMajority(t *testing.T) {
 			clitest.Prints(t, clitest.ExitFailed, "export --no-snapshot --dial-timeout=2s --to="+target+".db"+from, "no leader", "nothing was changed")
 		},
 		func() {
-			if out := clitest.Prints(t, clitest.ExitOK, "get /k"+from+","+p.Endpoint(1)+","+other.Endpoint, "current"); testaid.Says(t, out, clitest.StaleText) {
+			if out := clitest.Prints(t, clitest.ExitOK, "get /k"+from+","+p.Endpoint("n1")+","+other.Endpoint, "current"); testaid.Says(t, out, clitest.StaleText) {
 				t.Errorf("the endpoint with a leader is not preferred:\n%s", out)
 			}
 		},
@@ -80,15 +80,15 @@ func TestWithoutMajority(t *testing.T) {
 	clitest.Prints(t, clitest.ExitOK, "import --from="+file+" --to="+target, "revision 4") // as advised
 	running.Shows(clitest.StaleText, true)
 
-	p.Stop(0)
-	clitest.Prints(t, clitest.ExitOK, "import --dry-run --from="+filepath.Join(p.Dir, "d0"), "revision 4", clitest.StaleText)
-	p.Start(0)
+	p.Stop("n0")
+	clitest.Prints(t, clitest.ExitOK, "import --dry-run --from="+filepath.Join(p.Dir, "n0"), "revision 4", clitest.StaleText)
+	p.Start("n0")
 	clitest.Prints(t, clitest.ExitOK, "get /k --dial-timeout=1m"+from, "value", clitest.StaleText)
-	restarted := clitest.Visit(t, p.Endpoint(0))
+	restarted := clitest.Visit(t, p.Endpoint("n0"))
 	for _, text := range []string{clitest.StaleText, "1 of 2 answer: n0", "n1", "configmap/a"} {
 		restarted.Shows(text, true)
 	}
-	p.Start(1)
+	p.Start("n1")
 	restarted.Shows(clitest.StaleText, false)
 }
 
@@ -96,7 +96,7 @@ func TestUserWithPrefix(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
-	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
+	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint("n0"))}
 	s.Set("/app/k", "mine")
 	s.Set("/shared/k", "ours")
 	s.Set("/other/k", "theirs")
@@ -104,10 +104,10 @@ func TestUserWithPrefix(t *testing.T) {
 	s.Remove("/app/persistentvolumeclaims/shop/c")
 	s.Set("/app/configmaps/shop/c", `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"c","namespace":"shop"}}`)
 	backup := filepath.Join(t.TempDir(), "backup.db")
-	clitest.MustRun(t, "snapshot", "save", backup, "--endpoints="+p.Endpoint(0))
+	clitest.MustRun(t, "snapshot", "save", backup, "--endpoints="+p.Endpoint("n0"))
 	clitest.AddUsers(t, s.Client)
 	const leftOut = "this user may read only /app/*, /shared/*: other keys are left out"
-	password := " --user=app:secret --from=" + p.Endpoint(0)
+	password := " --user=app:secret --from=" + p.Endpoint("n0")
 	if out := clitest.Prints(t, clitest.ExitOK, "get /app/k"+password); out != "mine" {
 		t.Errorf("get prints %q", out)
 	}
@@ -121,38 +121,38 @@ func TestUserWithPrefix(t *testing.T) {
 	clitest.Prints(t, clitest.ExitOK, "ls /"+password, "/app/k", "/shared/k", leftOut)
 	clitest.Prints(t, clitest.ExitFailed, "get /app/k /other/k"+password, "/other/k: etcdserver: permission denied: this user may read only")
 	clitest.Prints(t, clitest.ExitOK, "diff / --to="+backup+password, leftOut)
-	clitest.Prints(t, clitest.ExitOK, "diff / --user=app:secret --from="+backup+" --to="+p.Endpoint(0), leftOut)
+	clitest.Prints(t, clitest.ExitOK, "diff / --user=app:secret --from="+backup+" --to="+p.Endpoint("n0"), leftOut)
 	if out := clitest.Prints(t, clitest.ExitOK, "log / --from="+backup+password, leftOut); testaid.Says(t, out, "was left out") {
 		t.Errorf("the server's own backup is not used:\n%s", out)
 	}
 
-	page := clitest.Visit(t, p.Endpoint(0), "--user=app:secret")
+	page := clitest.Visit(t, p.Endpoint("n0"), "--user=app:secret")
 	for _, text := range []string{leftOut, "3 keys", "2 of 2 answer"} {
 		page.Shows(text, true)
 	}
 	if text := page.Get("/object?key=/app/persistentvolumeclaims/shop/c"); !strings.Contains(text, " --user=app --apply") {
 		t.Errorf("the command needs the user, without the password:\n%s", text)
 	}
-	root := clitest.LogIn(t, p.Endpoint(0), "root")
+	root := clitest.LogIn(t, p.Endpoint("n0"), "root")
 	_, err := root.Put(t.Context(), "/shared/later", "v")
 	testaid.Must(t, err)
 	page.Shows("/shared/later", true)
 
-	p.Stop(1)
+	p.Stop("n1")
 	file := filepath.Join(p.Dir, "survivor.db")
 	each(
 		func() {
 			clitest.Prints(t, clitest.ExitFailed, "get /app/k"+password, "no leader", "stop the node and use --from=DATA-DIR")
 		},
 		func() {
-			clitest.Prints(t, clitest.ExitFailed, "snapshot save "+file+" --user=root:secret --endpoints="+p.Endpoint(0), "no leader", "--data-dir")
+			clitest.Prints(t, clitest.ExitFailed, "snapshot save "+file+" --user=root:secret --endpoints="+p.Endpoint("n0"), "no leader", "--data-dir")
 		},
 		func() { clitest.Prints(t, clitest.ExitOK, "log /other/k"+p.As("root"), "/other/k", clitest.StaleText) },
 		func() { clitest.Prints(t, clitest.ExitOK, "get /app/k"+p.As("app"), "mine", clitest.StaleText) },
 	)
-	p.Stop(0)
-	clitest.Prints(t, clitest.ExitOK, "get /app/k --from="+filepath.Join(p.Dir, "d0"), "mine")
-	clitest.Prints(t, clitest.ExitOK, "snapshot save "+file+" --data-dir="+filepath.Join(p.Dir, "d0"), "saved")
+	p.Stop("n0")
+	clitest.Prints(t, clitest.ExitOK, "get /app/k --from="+filepath.Join(p.Dir, "n0"), "mine")
+	clitest.Prints(t, clitest.ExitOK, "snapshot save "+file+" --data-dir="+filepath.Join(p.Dir, "n0"), "saved")
 }
 
 // TestSilentPlaces: each command says what it waits for if the other side accepts the
@@ -306,18 +306,18 @@ func TestStatusOfStartingServer(t *testing.T) {
 func TestTenantReadsItsHistory(t *testing.T) {
 	t.Parallel()
 	p := clitest.StartPair(t)
-	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint(0))}
+	s := &clitest.Store{T: t, Client: clitest.Connect(t, p.Endpoint("n0"))}
 	s.Set("/shop/earlier", "v")
 	s.Remove("/shop/earlier")
 	clitest.AddUsers(t, s.Client)
-	prints(t, clitest.ExitOK, "tenant create shop --user=root:secret --endpoints="+p.Endpoint(0))
-	root := clitest.LogIn(t, p.Endpoint(0), "root")
+	prints(t, clitest.ExitOK, "tenant create shop --user=root:secret --endpoints="+p.Endpoint("n0"))
+	root := clitest.LogIn(t, p.Endpoint("n0"), "root")
 	_, err := root.UserGrantRole(t.Context(), "app", "shop")
 	testaid.Must(t, err)
 	_, err = root.Put(t.Context(), "/shop/k", "v")
 	testaid.Must(t, err)
 
-	from := " --user=app:secret --from=" + p.Endpoint(0)
+	from := " --user=app:secret --from=" + p.Endpoint("n0")
 	if out := prints(t, clitest.ExitOK, "log /shop/k /shop/earlier"+from, "/shop/k", "created"); testaid.Says(t, out, "deleted") {
 		t.Errorf("the tenant sees changes from before its creation:\n%s", out)
 	}

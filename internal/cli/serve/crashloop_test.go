@@ -48,9 +48,10 @@ func TestCrashLoopOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	pair := clitest.StartPair(t)
 	for range 3 {
-		pair.Crash(1)
+		pair.Kill("n1")
+		pair.Start("n1").Says(clitest.Ready)
 	}
-	clitest.Settles(t, clitest.ExitFailed, "status -o=json --endpoints="+pair.Endpoint(0), `"code": "crash-loop", "node": "n1"`)
+	clitest.Settles(t, clitest.ExitFailed, "status -o=json --endpoints="+pair.Endpoint("n0"), `"code": "crash-loop", "node": "n1"`)
 }
 
 func TestCrashLoopOfAnotherInstance(t *testing.T) {

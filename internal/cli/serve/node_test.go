@@ -2,7 +2,6 @@ package serve_test
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,21 +66,11 @@ func TestWALDir(t *testing.T) {
 // exit code of its own for systemd; also if it was stopped when it was removed.
 func TestRemovedNode(t *testing.T) {
 	t.Parallel()
-	dir := testaid.ShortDir(t)
-	run := func(i int) *clitest.Process {
-		return clitest.StartProcess(t, dir, nil, fmt.Sprint("--name=n", i), fmt.Sprint("--data-dir=d", i), fmt.Sprintf("--listen-client-urls=unix://%s/c%d", dir, i),
-			fmt.Sprintf("--initial-cluster=n0=unix://%[1]s/p0,n1=unix://%[1]s/p1,n2=unix://%[1]s/p2", dir), "--heartbeat-interval=20", "--election-timeout=1000", "--strict-reconfig-check=false")
-	}
-	var nodes [3]*clitest.Process
-	for i := range nodes {
-		nodes[i] = run(i)
-	}
-	for _, p := range nodes {
-		p.Says(clitest.Ready)
-	}
-	client := clitest.Connect(t, "unix://"+dir+"/c0")
+	c := clitest.NewCluster(t, "n0", "n1", "n2")
+	c.Flags = []string{"--heartbeat-interval=20", "--election-timeout=1000", "--strict-reconfig-check=false"}
+	client := clitest.Connect(t, c.StartAll().Endpoint("n0"))
 	ids := map[string]uint64{}
-	for len(ids) < len(nodes) { // the nodes that have published their ids
+	for len(ids) < len(c.Nodes) { // the nodes that have published their ids
 		list, err := client.MemberList(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -97,11 +86,11 @@ func TestRemovedNode(t *testing.T) {
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotFound)
 	})
 	for range 2 {
-		nodes[2].Says("keelson exits, because the cluster has removed this node")
-		if code := nodes[2].Ends(); code != clitest.ExitRemoved {
+		c.Nodes["n2"].Says("keelson exits, because the cluster has removed this node")
+		if code := c.Nodes["n2"].Ends(); code != clitest.ExitRemoved {
 			t.Errorf("exit code %d", code)
 		}
-		nodes[2] = run(2)
+		c.Start("n2")
 	}
 }
 

@@ -31,10 +31,9 @@ func TestWitnessUsesS3Settings(t *testing.T) {
 		return plain
 	})
 	flags := append(bucketFlags(t, storage), "--witness=s3://backups/w", "--snapshot-s3-sse=aws:kms", "--snapshot-s3-ca-file="+ca)
-	c := newPair(t, "unix")
-	c.start("a", flags...)
-	c.start("b", flags...)
-	clitest.Settles(t, clitest.ExitOK, "status -o json"+c.at("a"), `"tolerates_failures": 1`)
+	c := newCluster(t, "a", "b")
+	c.StartAll(flags...)
+	clitest.Settles(t, clitest.ExitOK, "status -o json"+c.At("a"), `"tolerates_failures": 1`)
 }
 
 func TestVersionedBucket(t *testing.T) {

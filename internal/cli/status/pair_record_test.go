@@ -19,11 +19,11 @@ import (
 
 func TestStatusJudgesWitnessRecord(t *testing.T) {
 	t.Parallel()
-	c, share := newPair(t, "unix"), t.TempDir()
-	c.start("a", "--witness="+share)
-	c.start("b", "--witness="+share)
+	c, share := newCluster(t, "a", "b"), t.TempDir()
+	c.Start("a", "--witness="+share)
+	c.Start("b", "--witness="+share)
 	var report health.Report
-	testaid.Must(t, json.Unmarshal([]byte(clitest.Settles(t, clitest.ExitOK, "status -o json"+c.at("a"), `"tolerates_failures": 1`)), &report))
+	testaid.Must(t, json.Unmarshal([]byte(clitest.Settles(t, clitest.ExitOK, "status -o json"+c.At("a"), `"tolerates_failures": 1`)), &report))
 	b, err := strconv.ParseUint(report.Nodes[1].ID, 16, 64)
 	testaid.Must(t, err)
 	pin := func(term uint64) {
@@ -43,12 +43,12 @@ func TestStatusJudgesWitnessRecord(t *testing.T) {
 	}
 
 	pin(1) // of an earlier term, so it does not keep a from taking over
-	clitest.Settles(t, clitest.ExitOK, "status -o json"+c.at("a"), `"tolerates_failures": 1`, "!pinned_to")
+	clitest.Settles(t, clitest.ExitOK, "status -o json"+c.At("a"), `"tolerates_failures": 1`, "!pinned_to")
 
 	// A copy of b that reaches only the witness pins it. On a busy machine, the cluster may overtake that term.
 	for try := uint64(1); ; try++ {
 		pin(1000 * try)
-		out, _, code := clitest.Run(t, nil, strings.Fields("status --timeout=20s"+c.at("a"))...)
+		out, _, code := clitest.Run(t, nil, strings.Fields("status --timeout=20s"+c.At("a"))...)
 		if code == clitest.ExitFailed && strings.Contains(out, "The witness would not let a take over") && strings.Contains(out, "cannot lose another node") {
 			break
 		}
@@ -59,22 +59,21 @@ func TestStatusJudgesWitnessRecord(t *testing.T) {
 	}
 	next := "--witness=" + t.TempDir()
 	for _, name := range []string{"a", "b"} {
-		c.kill(name)
-		c.start(name, next)
+		c.Kill(name)
+		c.Start(name, next)
 	}
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node")
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"), "can lose 1 node")
 }
 
 func TestMemberListLeavesWitnessAlone(t *testing.T) {
 	t.Parallel()
-	c, share := newPair(t, "unix"), t.TempDir()
-	c.start("a", "--witness="+share)
-	c.start("b", "--witness="+share)
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node")
+	c, share := newCluster(t, "a", "b"), t.TempDir()
+	c.StartAll("--witness=" + share)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"), "can lose 1 node")
 	// A node on a busy machine may use the witness for reasons of its own.
 	for range 100 {
 		testaid.Must(t, os.Chtimes(share, time.Time{}, time.Unix(1, 0)))
-		clitest.Settles(t, clitest.ExitOK, "member list"+c.at("a"), "leader up", "follower up")
+		clitest.Settles(t, clitest.ExitOK, "member list"+c.At("a"), "leader up", "follower up")
 		info, err := os.Stat(share)
 		if testaid.Must(t, err); info.ModTime().Unix() == 1 {
 			return

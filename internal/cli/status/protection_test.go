@@ -19,18 +19,18 @@ import (
 
 func TestNodeRemembersProtection(t *testing.T) {
 	t.Parallel()
-	c, backup := newPair(t, "unix"), "--continuous-backup="+t.TempDir()
-	c.start("a", backup, "--history-retention=1h")
-	c.start("b")
-	c.nodes["b"].Says("this server has no --history-retention")
-	c.kill("a")
-	c.kill("b")
-	c.start("b")
-	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("b"), "b has no --continuous-backup", "--continuous-backup=none", "--history-retention=0")
-	c.kill("b")
-	c.start("a")
-	c.start("b", "--continuous-backup=none", "--history-retention=0")
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("b"), clitest.Warned)
+	c, backup := newCluster(t, "a", "b"), "--continuous-backup="+t.TempDir()
+	c.Start("a", backup, "--history-retention=1h")
+	c.Start("b")
+	c.Nodes["b"].Says("this server has no --history-retention")
+	c.Kill("a")
+	c.Kill("b")
+	c.Start("b")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.At("b"), "b has no --continuous-backup", "--continuous-backup=none", "--history-retention=0")
+	c.Kill("b")
+	c.Start("a")
+	c.Start("b", "--continuous-backup=none", "--history-retention=0")
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("b"), clitest.Warned)
 }
 
 func TestDatabaseRemembersProtection(t *testing.T) {
@@ -79,16 +79,16 @@ func awaitSnapshots(t *testing.T, dir string, count int, endpoint string) {
 func TestRetentionOfRemovedNodeEnds(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
-	c, dir := newPair(t, "unix"), t.TempDir()
+	c, dir := newCluster(t, "a", "b"), t.TempDir()
 	often, shared := "--snapshot-schedule=@every 1s", "--snapshot-dir="+dir
-	c.start("a", often, shared, "--snapshot-retention=1")
-	c.start("b", often, shared, "--snapshot-retention=4")
-	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "a keeps 1 snapshot, but b keeps 4 snapshots", "the same --snapshot-retention")
-	endpoint := strings.TrimPrefix(c.at("a"), " --endpoints=")
+	c.Start("a", often, shared, "--snapshot-retention=1")
+	c.Start("b", often, shared, "--snapshot-retention=4")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.At("a"), "a keeps 1 snapshot, but b keeps 4 snapshots", "the same --snapshot-retention")
+	endpoint := c.Endpoint("a")
 	awaitSnapshots(t, dir, 4, endpoint)
-	clitest.Settles(t, clitest.ExitOK, "member remove b"+c.at("a"))
+	clitest.Settles(t, clitest.ExitOK, "member remove b"+c.At("a"))
 	awaitSnapshots(t, dir, 1, endpoint)
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"))
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"))
 }
 
 func TestDatabaseRemembersRetention(t *testing.T) {

@@ -3,7 +3,6 @@ package status_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clitest"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
@@ -25,33 +25,27 @@ import (
 func TestRefusedRemovalKeepsLeader(t *testing.T) {
 	t.Parallel()
 	const handsOver = "starts to transfer leadership"
-	c := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}
-	c.initial = fmt.Sprintf("--initial-cluster=a=unix://%[1]s/pa,b=unix://%[1]s/pb,c=unix://%[1]s/pc", c.dir)
-	next := map[string]string{"a": "b", "b": "c", "c": "a"}
-	for name := range next {
-		c.start(name, "--strict-reconfig-check=false", "--log-level=debug")
-	}
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node")
-	leader, id := "a", uint64(0)
-	testaid.Eventually(t, "a node leads", func() bool {
-		leader = next[leader]
-		s, err := clitest.Connect(t, c.endpoint(leader)).Status(t.Context(), c.endpoint(leader))
+	c := newCluster(t, "a", "b", "c").StartAll("--strict-reconfig-check=false", "--log-level=debug")
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"), "can lose 1 node")
+	var id uint64
+	leader, follower := clustertest.Leader(t, []string{"a", "b", "c"}, func(name string) bool {
+		s, err := clitest.Connect(t, c.Endpoint(name)).Status(t.Context(), c.Endpoint(name))
 		if err == nil && s.Leader == s.Header.MemberId {
 			id = s.Leader
 		}
 		return id != 0
 	})
-	paused := c.nodes[next[leader]]
+	paused := c.Nodes[follower]
 	paused.Signal(syscall.SIGSTOP)
 	testaid.Eventually(t, "a follower is paused", func() bool {
 		var status syscall.WaitStatus
 		_, err := syscall.Wait4(paused.Process.Pid, &status, syscall.WUNTRACED|syscall.WNOHANG, nil)
 		return err == nil && status != 0
 	})
-	_, _ = clitest.Connect(t, c.endpoint(leader)).MemberRemove(t.Context(), id) // a new leader may not have missed the paused node yet
-	c.kill(next[leader])
-	c.kill(leader)
-	if p := c.nodes[leader]; p.Logged(handsOver) && !p.Logged("disk hangs") { // as it may on a busy machine
+	_, _ = clitest.Connect(t, c.Endpoint(leader)).MemberRemove(t.Context(), id) // a new leader may not have missed the paused node yet
+	c.Kill(follower)
+	c.Kill(leader)
+	if p := c.Nodes[leader]; p.Logged(handsOver) && !p.Logged("disk hangs") { // as it may on a busy machine
 		t.Error("the leader has handed over for a removal that leaves no majority")
 	}
 }
@@ -59,24 +53,21 @@ func TestRefusedRemovalKeepsLeader(t *testing.T) {
 // TestOnlyMemberNeedsNoWitness: the witness is gone by the time that the removal returns.
 func TestOnlyMemberNeedsNoWitness(t *testing.T) {
 	t.Parallel()
-	c, share := &trio{t: t, dir: testaid.ShortDir(t), nodes: make(map[string]*clitest.Process)}, testaid.ShortDir(t)
-	c.initial = fmt.Sprintf("--initial-cluster=a=unix://%[1]s/pa,b=unix://%[1]s/pb", c.dir)
-	c.start("a", "--witness="+share)
-	c.start("b", "--witness="+share)
-	status := "status" + c.at("a")
+	c, share := newCluster(t, "a", "b"), testaid.ShortDir(t)
+	c.StartAll("--witness=" + share)
+	status := "status" + c.At("a")
 	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
-	c.nodes["b"].Signal(syscall.SIGTERM)
-	c.nodes["b"].Ends()
-	client := clitest.Connect(t, c.endpoint("a"))
+	c.Stop("b")
+	client := clitest.Connect(t, c.Endpoint("a"))
 	testaid.Eventually(t, "a writes alone", func() bool {
 		_, err := client.Put(t.Context(), "k", "v")
 		return err == nil
 	})
-	testaid.Must(t, os.Rename(share, c.dir+"/lost"))
+	testaid.Must(t, os.Rename(share, c.Dir+"/lost"))
 	clitest.Settles(t, clitest.ExitFailed, status, "a cannot use the witness", "a is running alone")
-	clitest.Prints(t, clitest.ExitOK, "member remove b"+c.at("a"), "removed b")
-	c.kill("a")
-	c.start("a", "--witness=none")
+	clitest.Prints(t, clitest.ExitOK, "member remove b"+c.At("a"), "removed b")
+	c.Kill("a")
+	c.Start("a", "--witness=none")
 	clitest.Settles(t, clitest.ExitOK, status, clitest.Warned)
 }
 
@@ -95,13 +86,12 @@ func TestRemovalWithSilentWitness(t *testing.T) {
 		s3.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	c := newPair(t, "unix")
-	c.environ = []string{"AWS_ENDPOINT_URL_S3=" + server.URL, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret"}
-	c.start("a", "--witness=s3://bucket/site")
-	c.start("b", "--witness=s3://bucket/site")
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "can lose 1 node")
+	c := newCluster(t, "a", "b")
+	c.Env = []string{"AWS_ENDPOINT_URL_S3=" + server.URL, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret"}
+	c.StartAll("--witness=s3://bucket/site")
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"), "can lose 1 node")
 	silent.Store(true)
-	client := clitest.Connect(t, c.endpoint("a"))
+	client := clitest.Connect(t, c.Endpoint("a"))
 	list, err := client.MemberList(t.Context())
 	testaid.Must(t, err)
 	b := list.Members[0]
@@ -114,7 +104,7 @@ func TestRemovalWithSilentWitness(t *testing.T) {
 		_, err := client.MemberRemove(ctx, b.ID)
 		return err == nil || errors.Is(err, rpctypes.ErrMemberNotFound)
 	})
-	c.exitsRemoved("b")
+	exitsRemoved(t, c.Nodes["b"])
 	testaid.Eventually(t, "a writes alone", func() bool {
 		_, err := client.Put(t.Context(), "k", "v")
 		return err == nil

@@ -71,15 +71,13 @@ func TestSiteOfClone(t *testing.T) {
 
 func TestSiteOfClusters(t *testing.T) {
 	t.Parallel()
-	dir := testaid.ShortDir(t)
-	sockets := "unix://" + dir + "/"
+	c := clitest.NewCluster(t, "a", "b")
 	found := func(run int) string { // with the same settings, and so with the same cluster ID
 		for _, name := range []string{"a", "b"} {
-			p := clitest.StartProcess(t, dir, nil, "--name="+name, fmt.Sprint("--data-dir=", name, run),
-				"--listen-client-urls="+sockets+name, "--initial-cluster=a="+sockets+"pa,b="+sockets+"pb")
-			defer func() { p.Signal(syscall.SIGKILL); p.Ends() }()
+			c.Start(name, fmt.Sprint("--data-dir=", name, run))
+			defer c.Kill(name)
 		}
-		a, b := siteOf(t, "status --endpoints="+sockets+"a"), siteOf(t, "status --endpoints="+sockets+"b")
+		a, b := siteOf(t, "status"+c.At("a")), siteOf(t, "status"+c.At("b"))
 		if a != b {
 			t.Errorf("the nodes are the sites %s and %s", a, b)
 		}

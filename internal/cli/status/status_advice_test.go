@@ -29,15 +29,15 @@ func TestStatusOfLoneNodeWithWitness(t *testing.T) {
 func TestStatusAdviceForWitness(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c, share := newPair(t, "unix"), filepath.Join(t.TempDir(), "share")
-	status := "status" + c.at("a")
+	c, share := newCluster(t, "a", "b"), filepath.Join(t.TempDir(), "share")
+	status := "status" + c.At("a")
 	restart := func(name string) {
-		c.kill(name)
-		c.start(name, "--witness="+share, "--election-timeout=500")
+		c.Kill(name)
+		c.Start(name, "--witness="+share, "--election-timeout=500")
 	}
 	testaid.Must(t, os.Mkdir(share, 0o700))
-	c.start("a", "--witness="+share, "--election-timeout=500")
-	c.start("b")
+	c.Start("a", "--witness="+share, "--election-timeout=500")
+	c.Start("b")
 	clitest.Settles(t, clitest.ExitFailed, status, "b runs without --witness", "Give it the same --witness as a, and restart it")
 	restart("b")
 	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
@@ -48,18 +48,18 @@ func TestStatusAdviceForWitness(t *testing.T) {
 	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
 
 	for {
-		c.kill("b")
+		c.Kill("b")
 		if strings.Contains(clitest.Settles(t, clitest.ExitFailed, status, "alone"), "Bring the other node back") {
 			break
 		}
-		c.start("b", "--witness="+share) // on a busy machine it had begun to run alone
+		c.Start("b", "--witness="+share) // on a busy machine it had begun to run alone
 		clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
 	}
-	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, c.endpoint("a")).Put(t.Context(), "k", "v")))
-	c.kill("a")
-	c.start("b", "--witness="+share, "--election-timeout=500")
-	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("b"), "Start a with its own data")
-	c.start("a", "--witness="+share, "--election-timeout=500")
+	testaid.Must(t, clitest.ErrOf(clitest.Connect(t, c.Endpoint("a")).Put(t.Context(), "k", "v")))
+	c.Kill("a")
+	c.Start("b", "--witness="+share, "--election-timeout=500")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.At("b"), "Start a with its own data")
+	c.Start("a", "--witness="+share, "--election-timeout=500")
 	clitest.Settles(t, clitest.ExitOK, status, "can lose 1 node")
 
 	testaid.Must(t, os.RemoveAll(share))
@@ -73,13 +73,13 @@ func TestStatusAdviceForWitness(t *testing.T) {
 
 func TestStatusOfServerWithoutContinuousBackup(t *testing.T) {
 	t.Parallel()
-	c, flag := newPair(t, "unix"), "--continuous-backup="+t.TempDir()
-	c.start("a", flag)
-	c.start("b")
-	clitest.Settles(t, clitest.ExitFailed, "status"+c.at("a"), "b has no --continuous-backup", "Restart it with the same --continuous-backup as")
-	c.kill("b")
-	c.start("b", flag)
-	clitest.Settles(t, clitest.ExitOK, "status"+c.at("a"), "s behind", clitest.Warned)
+	c, flag := newCluster(t, "a", "b"), "--continuous-backup="+t.TempDir()
+	c.Start("a", flag)
+	c.Start("b")
+	clitest.Settles(t, clitest.ExitFailed, "status"+c.At("a"), "b has no --continuous-backup", "Restart it with the same --continuous-backup as")
+	c.Kill("b")
+	c.Start("b", flag)
+	clitest.Settles(t, clitest.ExitOK, "status"+c.At("a"), "s behind", clitest.Warned)
 }
 
 func TestStatusOfFailingContinuousBackup(t *testing.T) {

@@ -190,19 +190,19 @@ func TestStatusWithUsersWithoutMajority(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	p := clitest.StartPair(t)
-	clitest.AddUsers(t, clitest.Connect(t, p.Endpoint(0)))
-	password, certificate := " --user=app:secret --endpoints="+p.Endpoint(0), strings.Replace(p.As("app"), "--from", "--endpoints", 1)
+	clitest.AddUsers(t, clitest.Connect(t, p.Endpoint("n0")))
+	password, certificate := " --user=app:secret --endpoints="+p.Endpoint("n0"), strings.Replace(p.As("app"), "--from", "--endpoints", 1)
 	for _, as := range []string{password, certificate} {
 		clitest.Settles(t, clitest.ExitFailed, "status"+as, "certificate of n0", "!does not answer", "!not serving", "two voting nodes")
 	}
 	clitest.Settles(t, clitest.ExitFailed, "member remove n1"+password, "only a user with the role root", "nothing was changed")
-	p.Stop(1)
+	p.Stop("n1")
 	for _, as := range []string{password, certificate} {
 		clitest.Settles(t, clitest.ExitFailed, "status"+as, "There is no majority", "n1 voter down")
 	}
-	clitest.Settles(t, clitest.ExitUnchecked, "status --user=app:wrong --endpoints="+p.Endpoint(0), "!n1")
-	p.Start(1)
-	clitest.Settles(t, clitest.ExitOK, "member remove n1 --user=root:secret --endpoints="+p.Endpoint(0), "removed n1")
+	clitest.Settles(t, clitest.ExitUnchecked, "status --user=app:wrong --endpoints="+p.Endpoint("n0"), "!n1")
+	p.Start("n1")
+	clitest.Settles(t, clitest.ExitOK, "member remove n1 --user=root:secret --endpoints="+p.Endpoint("n0"), "removed n1")
 }
 
 func TestStatusOfInstances(t *testing.T) {

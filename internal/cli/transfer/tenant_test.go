@@ -128,7 +128,7 @@ func grantRead(t *testing.T, root *clientv3.Client, role, key, end string) {
 func TestTenantMoveWithPassword(t *testing.T) {
 	t.Parallel()
 	from, _ := sharedServer(t)
-	to := clitest.StartPair(t).Endpoint(0) // a cluster, whose leader may be the other node
+	to := clitest.StartPair(t).Endpoint("n0") // a cluster, whose leader may be the other node
 	clitest.AddUsers(t, clitest.Connect(t, to))
 	root := clitest.LogIn(t, to, "root")
 	grantRead(t, root, "viewer", "/", "0")

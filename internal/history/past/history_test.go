@@ -22,6 +22,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/driver"
 	"github.com/keelson-io/keelson/internal/storage/registry"
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/mytest"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
@@ -167,14 +168,11 @@ func TestHistory(t *testing.T) {
 func TestHistoryOfNodes(t *testing.T) {
 	t.Parallel()
 	dir := testaid.ShortDir(t)
-	var initial []string
-	for i := range 3 {
-		initial = append(initial, fmt.Sprintf("n%d=unix://%s/p%d", i, dir, i))
-	}
+	members := clustertest.NewMembers(dir, "n0", "n1", "n2")
 	var nodes []*embed.Server
-	for i := range 3 {
-		cfg := withHistory(dir, fmt.Sprint("n", i))
-		cfg.Cluster.InitialCluster = strings.Join(initial, ",")
+	for _, m := range members {
+		cfg := withHistory(dir, m.Name)
+		cfg.Cluster.InitialCluster = members.InitialCluster()
 		nodes = append(nodes, begin(t, cfg))
 	}
 	c := dial(t, nodes[0])

@@ -2,8 +2,6 @@ package clitest
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,7 +12,6 @@ import (
 	"google.golang.org/grpc/backoff"
 
 	"github.com/keelson-io/keelson/internal/testaid"
-	"github.com/keelson-io/keelson/internal/testaid/certtest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 )
 
@@ -50,66 +47,6 @@ func abortOnHang(t *testing.T) grpc.UnaryClientInterceptor {
 func LogIn(t *testing.T, endpoint, user string) *clientv3.Client {
 	t.Helper()
 	return connect(t, clientv3.Config{Endpoints: []string{endpoint}, Username: user, Password: "secret"})
-}
-
-// Pair is a cluster of two nodes, so that either one alone has no majority. Node 0 also
-// accepts certificates, whose names are users.
-type Pair struct {
-	t     *testing.T
-	Dir   string
-	nodes [2]*Process
-}
-
-// Endpoint returns the client URL of node i.
-func (p *Pair) Endpoint(i int) string { return fmt.Sprintf("unix://%s/c%d", p.Dir, i) }
-
-// As returns the flags that reach node 0 with a user's certificate.
-func (p *Pair) As(user string) string {
-	return fmt.Sprintf(" --from=unixs://%[1]s/localhost --cacert=%[1]s/ca.crt --cert=%[1]s/%[2]s.crt --key=%[1]s/%[2]s.key", p.Dir, user)
-}
-
-// Start starts node i without waiting for it.
-func (p *Pair) Start(i int) {
-	urls := p.Endpoint(i)
-	args := []string{
-		fmt.Sprint("--name=n", i), fmt.Sprint("--data-dir=d", i), "--advertise-client-urls=" + urls, "--heartbeat-interval=20", "--election-timeout=500",
-		fmt.Sprintf("--initial-cluster=n0=unix://%[1]s/p0,n1=unix://%[1]s/p1", p.Dir), "--bcrypt-cost=4",
-	}
-	if i == 0 {
-		urls += ",unixs://" + p.Dir + "/localhost"
-		args = append(args, "--cert-file=localhost.crt", "--key-file=localhost.key", "--trusted-ca-file=ca.crt", "--client-cert-auth")
-	}
-	p.nodes[i] = StartProcess(p.t, p.Dir, nil, append(args, "--listen-client-urls="+urls)...)
-}
-
-// Stop shuts node i down.
-func (p *Pair) Stop(i int) {
-	p.nodes[i].Signal(syscall.SIGTERM)
-	p.nodes[i].Ends()
-}
-
-// Crash kills node i, and waits until it is ready again.
-func (p *Pair) Crash(i int) {
-	p.nodes[i].Signal(syscall.SIGKILL)
-	p.nodes[i].Ends()
-	p.Start(i)
-	p.nodes[i].Says(Ready)
-}
-
-// StartPair returns when both nodes are ready.
-func StartPair(t *testing.T) *Pair {
-	p := &Pair{t: t, Dir: testaid.ShortDir(t)}
-	ca := certtest.New(t)
-	ca.Write(t, filepath.Join(p.Dir, "ca.crt"))
-	for _, name := range []string{"localhost", "root", "app"} {
-		ca.Issue(t, p.Dir, name)
-	}
-	p.Start(0)
-	p.Start(1)
-	for _, node := range p.nodes {
-		node.Says(Ready)
-	}
-	return p
 }
 
 // Server is a server that status asks.
