@@ -361,17 +361,17 @@ func TestDamagedLeaderPauses(t *testing.T) {
 	damageValue(t, cfg.DataDir, "k")
 	leader := embedtest.StartAll(t, cfg)[0]
 	addLearner(t, leader, dir, 2)
-	began := time.Now()
 	learner := embedtest.Start(t, embedtest.Joining(dir, 2, 1, 2))
 	testaid.AwaitLog(t, leader.Log, "the snapshot for the node is damaged", 1)
 	store, err := leader.Owner.Serving(ctx)
 	testaid.Must(t, err)
 	testaid.Eventually(t, "the leader counts its damaged value", func() bool { return store.DamagedValues() == 1 })
-	for range 50 { // many heartbeats, each of which could start a transfer
+	for range 200 { // many heartbeats, each of which could start a transfer
 		write(t, leader, "other")
 	}
-	if sent := testaid.CountLog(leader.Log, `msg="sending a snapshot"`); sent > 1+int(time.Since(began)/(10*time.Second)) {
-		t.Errorf("%d snapshots were sent in %v", sent, time.Since(began))
+	// The pauses double from 15 s, so ctx expires before a fifth transfer is due.
+	if sent := testaid.CountLog(leader.Log, `msg="sending a snapshot"`); sent > 4 {
+		t.Errorf("%d snapshots were sent", sent)
 	}
 
 	put, err := leader.Client().Put(ctx, "k", "new")

@@ -38,3 +38,6 @@ func set[T any](t *testing.T, variable *T, value T) {
 
 // SetWitnessInterval changes witnessInterval. The test must not be parallel.
 func SetWitnessInterval(t *testing.T, d time.Duration) { set(t, &witnessInterval, d) }
+
+// SetSteadyTime changes steadyTime. The test must not be parallel.
+func SetSteadyTime(t *testing.T, d time.Duration) { set(t, &steadyTime, d) }

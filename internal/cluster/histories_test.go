@@ -186,19 +186,10 @@ func TestStranger(t *testing.T) {
 		return err != nil && strings.Contains(err.Error(), "the node at that address answers: this node belongs to cluster") &&
 			strings.Contains(err.Error(), "keep every data directory")
 	}
-	var end time.Time
-	for deadline := time.Now().Add(30 * time.Second); end.IsZero() || time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
-			if e.Message == "connected to the node again" {
-				t.Fatalf("%s %v", e.Message, e.Data)
-			}
-			if end.IsZero() && refused(e) {
-				end = time.Now().Add(3 * cfg.Cluster.ElectionTimeout) // it asks for votes again and again
-			}
-		}
-		if end.IsZero() && time.Now().After(deadline) {
-			t.Fatal("it is not refused within 30 s")
-		}
+	testaid.Eventually(t, "the node is refused", func() bool { return slices.ContainsFunc(hook.AllEntries(), refused) })
+	time.Sleep(3 * cfg.Cluster.ElectionTimeout) // it asks for votes again and again, and nothing signals that
+	if testaid.HasLine(hook, "connected to the node again") {
+		t.Errorf("the stranger counts as reached:\n%s", testaid.LogText(hook))
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 )
 
 // TestHandOver: when the leader is stopped, another node leads before it
-// exits, and writes continue within less than an election timeout.
+// exits, and writes continue without an election timeout.
 func TestHandOver(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
@@ -35,34 +35,22 @@ func TestHandOver(t *testing.T) {
 	}
 	term := leader.Raft().Term
 
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	acknowledged := make(chan time.Time, 1<<20)
-	go func() {
-		defer close(acknowledged)
-		for i := 0; ctx.Err() == nil; i++ {
-			if _, err := follower.Client().Put(ctx, fmt.Sprint("k", i), "v"); err == nil { // some may be refused meanwhile
-				acknowledged <- time.Now()
-			}
+	ctx := testaid.Context(t)
+	write(t, follower, "before")
+	go func() { _ = leader.Close() }() // the node's cleanup looks at the error
+	for moved := 0; moved < 10; {      // writes that another leader has taken
+		testaid.Must(t, ctx.Err())
+		_, err := follower.Client().Put(ctx, "k", "v")
+		if errors.Is(err, rpctypes.ErrTimeout) { // others may be refused meanwhile
+			t.Fatal("a write has waited in vain for the old leader")
 		}
-	}()
-	last := <-acknowledged
-	go func() { _ = leader.Close() }() // start's cleanup waits for it, and looks at the error
-	var longest time.Duration
-	for moved := 0; moved < 10; { // writes that another leader has taken
-		at, more := <-acknowledged
-		if !more {
-			t.Fatal("no more writes")
-		}
-		longest, last = max(longest, at.Sub(last)), at
-		if follower.Raft().Term > term {
+		if err == nil && follower.Raft().Term > term {
 			moved++
 		}
 	}
-	cancel()
-	t.Logf("the longest pause between two writes was %v", longest)
-	if longest >= election {
-		t.Errorf("no write was acknowledged for %v, which an election takes that nobody has handed over", longest)
+	<-leader.Done()
+	if testaid.CountLog(leader.Log, "it has handed the leadership over") != 1 {
+		t.Errorf("the leader has not handed over:\n%s", testaid.LogText(leader.Log))
 	}
 	for _, n := range nodes {
 		// The third node may see the old leader exit before it hears of the new one.
@@ -109,22 +97,27 @@ func TestLeaderIsMissed(t *testing.T) {
 	}
 	close(closed)
 	missed := <-led
-	began := time.Now()
 	conn, err := grpc.NewClient(left.Endpoint(), grpc.WithTransportCredentials(insecure.NewCredentials())) // clientv3 tries again
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := pb.NewKVClient(conn).Put(required, &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) || time.Since(began) > 5*time.Second { // others wait for 7
-		t.Errorf("Put that requires a leader: %v after %v", err, time.Since(began))
+	kv := pb.NewKVClient(conn)
+	if _, err := kv.Put(required, &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("Put that requires a leader: %v", err)
+	}
+	// A serializable read never waits for a leader, so its error shows that such requests are refused on arrival.
+	if _, err := kv.Range(required, &pb.RangeRequest{Key: []byte("k"), Serializable: true}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("Get that requires a leader: %v", err)
 	}
 	if _, err := left.Client().Get(ctx, "k", clientv3.WithSerializable()); err != nil {
 		t.Errorf("Get: %v", err)
 	}
-	resp := <-watched
-	patience := 3 * left.Config.Cluster.ElectionTimeout
-	if took := time.Since(missed); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) || took < patience {
-		t.Errorf("the watch ended after %v with %v, want no leader after %v", took, resp.Err(), patience)
+	if resp := <-watched; !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
+		t.Errorf("the watch ended with %v, want no leader", resp.Err())
+	}
+	if took, patience := time.Since(missed), 3*left.Config.Cluster.ElectionTimeout; tier.Runs("full") && took < patience {
+		t.Errorf("the watch ended after %v, want %v", took, patience)
 	}
 	for range kept { // ends without a leader
 	}

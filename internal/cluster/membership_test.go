@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/cluster"
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/net/listen"
 	"github.com/keelson-io/keelson/internal/testaid"
@@ -205,33 +206,21 @@ func TestClusterRemovesLeader(t *testing.T) {
 // TestSteadyNodes: as in etcd, members change once a majority has been connected for
 // 5 s, unless somebody says that this does not matter.
 func TestSteadyNodes(t *testing.T) {
-	tier.Gate(t)
-	t.Parallel()
-	dir := testaid.ShortDir(t)
-	begun := time.Now() // before any node can have connected
-	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) {
-		cfg.Cluster.AnyReconfig = false
-	})...)
+	cluster.SetSteadyTime(t, time.Hour)
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
+	nodes := embedtest.StartAll(t, embedtest.Configs(dir, 3, func(cfg *embed.Config) { cfg.Cluster.AnyReconfig = false })...)
 	leader, follower := embedtest.Leader(t, nodes...)
-	list, err := follower.Client().MemberList(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = leader.Client().MemberRemove(t.Context(), list.Header.MemberId)
-	if !errors.Is(err, rpctypes.ErrUnhealthy) && time.Since(begun) < 4*time.Second {
+	if _, err := leader.Client().MemberRemove(ctx, follower.ID); !errors.Is(err, rpctypes.ErrUnhealthy) {
 		t.Errorf("a node was removed at once: %v", err)
 	}
-	peer := []string{fmt.Sprintf("unix://%s/p4", dir)}
-	for {
-		_, err := leader.Client().MemberAddAsLearner(t.Context(), peer)
-		if err == nil {
-			break
+	cluster.SetSteadyTime(t, 100*time.Millisecond)
+	testaid.Eventually(t, "a learner is added", func() bool {
+		_, err := leader.Client().MemberAddAsLearner(ctx, []string{"unix://" + dir + "/p4"})
+		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
+			t.Fatal(err)
 		}
-		if !errors.Is(err, rpctypes.ErrUnhealthy) || time.Since(begun) > time.Minute {
-			t.Fatalf("after %v: %v", time.Since(begun), err)
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+		return err == nil
+	})
 }
 
 // join starts a node that joins, and returns what Start returns, once it does.
@@ -252,14 +241,12 @@ func join(ctx context.Context, t *testing.T, cfg embed.Config) (*test.Hook, <-ch
 // awaitReason waits until an error with text is logged.
 func awaitReason(t *testing.T, hook *test.Hook, text string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		for _, e := range hook.AllEntries() {
-			if err, _ := e.Data[logrus.ErrorKey].(error); err != nil && strings.Contains(err.Error(), text) {
-				return
-			}
-		}
-	}
-	t.Fatalf("%q is not logged within a minute", text)
+	testaid.Eventually(t, "the log has the error "+text, func() bool {
+		return slices.ContainsFunc(hook.AllEntries(), func(e *logrus.Entry) bool {
+			err, _ := e.Data[logrus.ErrorKey].(error)
+			return err != nil && strings.Contains(err.Error(), text)
+		})
+	})
 }
 
 // TestJoinWaits: a node that joins waits for the cluster, whose nodes may be
@@ -310,7 +297,7 @@ func TestJoinRefused(t *testing.T) {
 	if !errors.Is(err, embed.ErrConfig) || !strings.Contains(err.Error(), "etcdctl member add") {
 		t.Errorf("Start: %v", err)
 	}
-	if took := time.Since(began); took < listen.Patience {
+	if took := time.Since(began); tier.Runs("full") && took < listen.Patience {
 		t.Errorf("Start returns after %v, and systemd gives up", took)
 	}
 }

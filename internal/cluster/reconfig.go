@@ -10,7 +10,7 @@ import (
 // steadyTime is how long nodes have to be connected before they count when members are
 // added or removed: etcd's HealthInterval. A node that comes and goes is not one to rely
 // on for the next majority.
-const steadyTime = 5 * time.Second
+var steadyTime = 5 * time.Second
 
 // checkSteady refuses a change of the members, as etcd does, if too few voters have
 // been connected to this node for steadyTime. needed returns how many must be, of the

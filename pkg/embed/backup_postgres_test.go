@@ -9,6 +9,7 @@ import (
 	"github.com/sirupsen/logrus"
 	logrustest "github.com/sirupsen/logrus/hooks/test"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/embed"
@@ -44,11 +45,7 @@ func TestBackupsOfInstances(t *testing.T) {
 		})
 		done[name] = hook
 	}
-	for end := time.Now().Add(20 * time.Second); count("a")+count("b") < 3; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("no backups are made")
-		}
-	}
+	testaid.Eventually(t, "backups are made", func() bool { return count("a")+count("b") >= 3 })
 	if count("a") > 0 && count("b") > 0 {
 		t.Error("both make backups")
 	}

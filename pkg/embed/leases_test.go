@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"errors"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -73,12 +72,17 @@ func TestRenewedTTL(t *testing.T) {
 					testaid.Eventually(t, "the TTL runs down", func() bool { return left(c, id) < ttl-3 })
 				}
 			}
+			// A renewed lease outlives one that was granted before the renewal, however slowly the test runs.
+			earlier, err := clients[0].Grant(ctx, ttl)
+			testaid.Must(t, err)
+			for _, c := range clients {
+				testaid.Eventually(t, "the TTL runs down", func() bool { return left(c, earlier.ID) < ttl-1 })
+			}
 			for through, id := range leases {
-				began := time.Now()
 				_, err := clients[through].KeepAliveOnce(ctx, id)
 				testaid.Must(t, err)
 				for i, c := range clients {
-					if got := left(c, id); got < ttl-1-int64(time.Since(began).Seconds()) || got > ttl {
+					if got := left(c, id); got < left(c, earlier.ID) || got > ttl {
 						t.Errorf("instance %d shows %d s after a renewal through instance %d", i, got, through)
 					}
 				}

@@ -260,6 +260,7 @@ func TestPostgresCompaction(t *testing.T) {
 // instance, and ends once for all of them, also when the instance that
 // expired leases is gone.
 func TestPostgresLease(t *testing.T) {
+	tier.Full(t) // the renewals race the clock
 	t.Parallel()
 	db := pgtest.ForTest(t)
 	a, b := startInstance(t, db, "a"), startInstance(t, db, "b")

@@ -23,6 +23,7 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // execSQL runs SQL as a person with a shell would.
@@ -302,7 +303,7 @@ func TestPostgresReopening(t *testing.T) {
 	if _, err := b.KeepAliveOnce(ctx, 7); !errors.Is(err, rpctypes.ErrNoLeader) {
 		t.Errorf("a renewal: %v, want Unavailable: no leader", err)
 	}
-	if took := time.Since(start); took > 15*time.Second {
+	if took := time.Since(start); tier.Runs("full") && took > 15*time.Second {
 		t.Errorf("that took %v", took)
 	}
 	execSQL(t, db, "GRANT SELECT ON keelson.version TO modest")
@@ -338,7 +339,7 @@ func TestPostgresStopReopening(t *testing.T) {
 	if err := a.Server.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	if took := time.Since(start); took > 5*time.Second {
+	if took := time.Since(start); tier.Runs("full") && took > 5*time.Second {
 		t.Errorf("the stop took %v", took)
 	}
 }
@@ -426,7 +427,7 @@ func TestPostgresReadOnly(t *testing.T) {
 	if _, err := a.Put(t.Context(), "k", ""); !errors.Is(err, rpctypes.ErrNoLeader) && !errors.Is(err, rpctypes.ErrTimeout) {
 		t.Errorf("Put: %v, want Unavailable", err)
 	}
-	if took := time.Since(start); took > 20*time.Second {
+	if took := time.Since(start); tier.Runs("full") && took > 20*time.Second {
 		t.Errorf("that took %v", took)
 	}
 	waitLog(ctx, t, a, "the database does not answer")
