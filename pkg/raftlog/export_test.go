@@ -63,6 +63,12 @@ func (l *Log) Questions() uint64 {
 	return l.reads.last
 }
 
+// FirstIndex is that of the oldest entry that the node can send to others.
+func (l *Log) FirstIndex() uint64 {
+	first, _ := l.node.disk.mem.FirstIndex() // it never fails
+	return first
+}
+
 // LastIndex is that of the newest entry in the WAL.
 func (l *Log) LastIndex() uint64 {
 	last, _ := l.node.disk.mem.LastIndex() // of the WAL, it fails for none

@@ -64,6 +64,8 @@ type badNetwork struct {
 	dir  string
 	size int
 
+	replaced int // how many snapshots have ended a node; the test's goroutine owns it
+
 	know sync.Mutex
 	// Guarded by know.
 	acknowledged map[string]eventlog.Position // of each key
@@ -88,15 +90,19 @@ func (b *badNetwork) run(rnd *rand.Rand, d time.Duration) {
 	}
 	source := rand.New(rand.NewPCG(rnd.Uint64(), 0))
 	running.Go(func() { b.read(ctx, source) })
-	for begun := time.Now(); time.Since(begun) < d; {
-		time.Sleep(time.Duration(rnd.IntN(400)) * time.Millisecond)
+	for d > 0 {
+		pause := time.Duration(rnd.IntN(400)) * time.Millisecond
+		time.Sleep(pause)
+		d -= pause
+		b.reopenReplaced()
 		b.harm(rnd)
 	}
 	b.mu.Lock()
 	clear(b.cut)
 	b.fate = nil
 	b.mu.Unlock()
-	testaid.Eventually(b.t, "some batches are acknowledged", func() bool { // few, if the machine has other things to do
+	b.leaveBehind(uint64(rnd.IntN(b.size) + 1))
+	b.eventually("some batches are acknowledged", func() bool { // few, if the machine has other things to do
 		b.know.Lock()
 		defer b.know.Unlock()
 		return len(b.acknowledged) >= 20
@@ -130,11 +136,7 @@ func fates(rnd *rand.Rand) func() []time.Duration {
 // harm cuts pairs of nodes off from each other, or restarts a node.
 func (b *badNetwork) harm(rnd *rand.Rand) {
 	if rnd.IntN(4) == 0 {
-		id := uint64(rnd.IntN(b.size) + 1)
-		if err := b.node(id).Close(); err != nil {
-			b.t.Errorf("Close: %v", err)
-		}
-		startNode(b.t, b.network, b.dir, id, membersOf(b.size))
+		b.restart(uint64(rnd.IntN(b.size) + 1))
 		return
 	}
 	b.mu.Lock()
@@ -145,6 +147,51 @@ func (b *badNetwork) harm(rnd *rand.Rand) {
 			b.cut[[2]uint64{uint64(from + 1), uint64(to + 1)}] = rnd.IntN(5) == 0
 		}
 	}
+}
+
+// leaveBehind isolates a node until only a snapshot can bring it up to date.
+func (b *badNetwork) leaveBehind(id uint64) {
+	b.isolate(id, true)
+	b.eventually("the other nodes forget entries that one lacks", func() bool {
+		forgotten := true
+		for other := uint64(1); other <= uint64(b.size); other++ {
+			if n := b.node(other); other != id {
+				_ = n.Checkpoint(b.t.Context()) // allows a mark; it fails if a snapshot has just ended the node
+				forgotten = forgotten && n.FirstIndex() > b.node(id).LastIndex()+1
+			}
+		}
+		return forgotten
+	})
+	b.isolate(id, false)
+}
+
+func (b *badNetwork) restart(id uint64) {
+	if err := b.node(id).Close(); err != nil {
+		b.t.Errorf("Close: %v", err)
+	}
+	startNode(b.t, b.network, b.dir, id, membersOf(b.size))
+}
+
+// reopenReplaced restarts the nodes that have received a snapshot, as a server does.
+func (b *badNetwork) reopenReplaced() {
+	for id := uint64(1); id <= uint64(b.size); id++ {
+		err := b.node(id).Err()
+		if errors.Is(err, raftlog.ErrReplaced) {
+			b.replaced++
+			b.restart(id)
+		} else if err != nil {
+			b.t.Fatalf("node %d has failed: %v", id, err)
+		}
+	}
+}
+
+// eventually keeps all nodes running until condition holds.
+func (b *badNetwork) eventually(what string, condition func() bool) {
+	b.t.Helper()
+	testaid.Eventually(b.t, what, func() bool {
+		b.reopenReplaced()
+		return condition()
+	})
 }
 
 func (b *badNetwork) node(id uint64) *raftlog.Log {
@@ -189,7 +236,7 @@ func (b *badNetwork) append(ctx context.Context, id uint64, head *eventlog.Head,
 func (b *badNetwork) settle() {
 	var head eventlog.Head
 	tries := 0
-	testaid.Eventually(b.t, "a last batch", func() bool {
+	b.eventually("a last batch", func() bool {
 		tries++
 		return b.append(b.t.Context(), uint64(tries%b.size+1), &head, fmt.Sprint("last.", tries)) == nil
 	})
@@ -225,10 +272,9 @@ func (b *badNetwork) read(ctx context.Context, rnd *rand.Rand) {
 // check compares all nodes with each other, and with what is known.
 func (b *badNetwork) check() {
 	t := b.t
-	var first *raftlog.Log
 	for id := range b.size {
-		n := b.node(uint64(id + 1))
-		testaid.Eventually(t, "a fence on each node", func() bool {
+		b.eventually("a fence on each node", func() bool {
+			n := b.node(uint64(id + 1))
 			short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			at, err := n.Head(short)
@@ -237,10 +283,11 @@ func (b *badNetwork) check() {
 			}
 			return err == nil && at >= b.highest
 		})
-		if first == nil {
-			first = n
-		}
 	}
+	if b.replaced == 0 {
+		t.Error("no node has received a snapshot")
+	}
+	first := b.node(1)
 	for id := range b.size {
 		n := b.node(uint64(id + 1))
 		if _, err := n.Head(t.Context()); err != nil {
