@@ -1,9 +1,7 @@
 package aged
 
 import (
-	"bytes"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,10 +10,8 @@ import (
 
 // Link stands for the network between servers and their database, and counts its use.
 type Link struct {
-	Connections   atomic.Int64
-	RoundTrips    atomic.Int64 // how often the database has begun to answer
-	HistoryTrips  atomic.Int64 // those on connections that only read the history, from their login on
-	HistoryLogins atomic.Int64 // the number of those connections
+	Connections atomic.Int64
+	RoundTrips  atomic.Int64 // how often the database has begun to answer
 
 	proxy *proxy.Proxy
 }
@@ -32,26 +28,13 @@ func (l *Link) serve(c proxy.Conn, target string, delay time.Duration) {
 	const size = 256 << 10
 	l.Connections.Add(1)
 	time.Sleep(delay) // TCP's handshake
-	var asked, ofHistory, ofSteps atomic.Bool
-	requests := proxy.Tap(size, func(request []byte) {
-		ofHistory.CompareAndSwap(false, bytes.Contains(request, []byte(".history ")) && bytes.Contains(request, []byte("WHERE")))
-		ofSteps.CompareAndSwap(false, bytes.Contains(request, []byte(".status "))) // the log's pool, which is busy with other work
-		asked.Store(true)
-	})
-	var uncounted int64
-	var login sync.Once
+	var asked atomic.Bool
+	requests := proxy.Tap(size, func([]byte) { asked.Store(true) })
 	answers := proxy.Tap(size, func([]byte) {
-		if !asked.Swap(false) {
-			return
+		if asked.Swap(false) {
+			l.RoundTrips.Add(1)
+			time.Sleep(delay)
 		}
-		l.RoundTrips.Add(1)
-		uncounted++
-		if ofHistory.Load() && !ofSteps.Load() {
-			login.Do(func() { l.HistoryLogins.Add(1) })
-			l.HistoryTrips.Add(uncounted)
-			uncounted = 0
-		}
-		time.Sleep(delay)
 	})
 	c.Forward(target, requests, answers)
 }
