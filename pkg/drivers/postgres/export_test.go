@@ -49,6 +49,19 @@ func (l *Log) Mute(on bool) {
 	}
 }
 
+// Listen is Follow without polls.
+func (l *Log) Listen(ctx context.Context) { l.listen(ctx, func(eventlog.Position) {}) }
+
+// Announcing reports whether an announcement is due or in flight.
+func (l *Log) Announcing() bool {
+	l.notifier.mu.Lock()
+	defer l.notifier.mu.Unlock()
+	return l.notifier.running
+}
+
+// Durable returns the position up to which this instance knows the log to be durable.
+func (l *Log) Durable() eventlog.Position { return l.core.Durable().Position }
+
 // EndDeadSessions looks for dead sessions now.
 func (l *Log) EndDeadSessions(ctx context.Context) ([]int64, error) {
 	return pool{l}.EndDeadSessions(ctx)

@@ -18,7 +18,7 @@ import (
 // writes and another reads. The pages that this touches must grow slowly, since only an update needs to pass those versions.
 func TestCostWhileVacuumIsHeld(t *testing.T) {
 	t.Parallel()
-	s := &replicated{Server: pgtest.ForTest(t, "shared_preload_libraries=pg_stat_statements"), t: t}
+	s := &replicated{Server: pgtest.ForTest(t, "shared_preload_libraries=pg_stat_statements", "autovacuum=off"), t: t}
 	s.connect()
 	defer s.admin.Close(context.Background())
 	s.query("CREATE EXTENSION pg_stat_statements")
@@ -40,7 +40,7 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 	defer cancel()
 	if direct {
 		for _, s := range []sender{writer, reader} {
-			following.Go(func() { _ = s.Follow(ctx, func(eventlog.Position) {}) })
+			following.Go(func() { s.Listen(ctx) })
 			testaid.Eventually(t, "it listens", func() bool { return s.Stats().Listening })
 		}
 	}
@@ -58,28 +58,47 @@ func testCostWhileVacuumIsHeld(t *testing.T, p *pipes) {
 		testaid.Must(t, err)
 		return n
 	}
-	// Polls repeat the statements of a read, and a slow machine makes more of them. So each statement counts at most once per write.
-	pagesWithoutPolls := fmt.Sprintf("shared_blks_hit * least(calls, %d) / calls", writes)
+	// The instances do not poll, and periodic work runs its statements far less often than this.
+	perWrite := fmt.Sprintf("CASE WHEN calls >= %d THEN shared_blks_hit + shared_blks_read END", writes/2)
 	pages := func() int {
 		p.query("SELECT pg_stat_statements_reset()::text")
 		for range writes {
 			position++
 			batch := putAt(position, fmt.Sprint(position))
-			testaid.Must(t, writer.Send(ctx, batch))
-			testaid.Must(t, writer.Await(ctx, batch))
+			writeAndAnnounce(t, writer, reader, batch)
 			wantHead(t, reader, batch.Position())
 			settled(t, reader.Log, batch.Base)
 		}
-		return statistic(pagesWithoutPolls, "%")
+		return statistic(perWrite, "%") / writes
 	}
 	first, last := pages(), 0
 	for range 1000 / writes { // indexes grow by whole pages, so a shorter span is imprecise
 		last = pages()
 	}
-	if growth := (last - first) / writes; growth > 45 {
-		t.Errorf("a write and a read touch %d more pages after each 1000 writes", growth)
+	t.Logf("a write and a read touch %d pages, and %d after 1000 writes", first, last)
+	most, mostGrowth := 60, 26 // about 5 above the cost; one more read of the head takes 9
+	if !direct {
+		most, mostGrowth = 83, 40
 	}
-	if raised := statistic("calls", "%raised AS%"); direct && raised > writes/2 {
-		t.Errorf("%d writes have raised the marker %d times, although both instances listen", writes, raised)
+	if last > most || last-first > mostGrowth {
+		t.Errorf("want at most %d pages, and a growth of at most %d", most, mostGrowth)
 	}
+	raised, reports := statistic("calls", "%raised AS%"), statistic("calls", "%reported AS%")
+	if direct && raised > reports+writes/25 {
+		t.Errorf("%d writes and %d reports have raised the marker %d times, although both instances listen", writes, reports, raised)
+	}
+}
+
+// writeAndAnnounce returns after the announcement. A reader that overtakes it sends more statements, to prove the batch durable.
+func writeAndAnnounce(t *testing.T, writer, reader sender, batch *eventlog.Batch) {
+	t.Helper()
+	failures := writer.Stats().Unnotified
+	testaid.Must(t, writer.Send(t.Context(), batch))
+	testaid.Must(t, writer.Await(t.Context(), batch))
+	testaid.Eventually(t, "the batch is announced", func() bool {
+		if !reader.Stats().Listening {
+			return !writer.Announcing()
+		}
+		return reader.Durable() >= batch.Position() || writer.Stats().Unnotified > failures
+	})
 }
