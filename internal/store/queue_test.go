@@ -35,75 +35,55 @@ func stall(s *Store) (release func()) {
 	}
 }
 
-// unhurried repeats a call that has timed out: on a busy machine, even a call that
-// waits for nothing may take longer than the limit.
-func unhurried(t *testing.T, call func() error) error {
-	t.Helper()
-	var err error
-	testaid.Eventually(t, "an answer in time", func() bool {
-		err = call()
-		return !errors.Is(err, ErrTimeout)
-	})
-	return err
-}
-
-func (f *fixture) putUnhurried(t *testing.T, key string) error {
-	t.Helper()
-	return unhurried(t, func() error {
-		_, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte(key)})
-		return err
-	})
-}
-
 // TestRequestTimeout: a write that has waited too long in the queue returns an error and
 // is dropped, unless it is the server's own.
 func TestRequestTimeout(t *testing.T) {
-	f := open(t, &memlog.Disk{}, Options{RequestTimeout: 20 * time.Millisecond})
-	release := stall(f.Store)
-	_, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})
-	if !errors.Is(err, ErrTimeout) {
-		t.Errorf("the put: %v, want ErrTimeout", err)
-	}
-	if _, err := f.Put(auth.Internal(t.Context()), &pb.PutRequest{Key: []byte("k-own")}); !errors.Is(err, ErrTimeout) {
-		t.Errorf("the server's put: %v, want ErrTimeout", err)
-	}
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := f.Put(canceled, &pb.PutRequest{Key: []byte("l")}); !errors.Is(err, context.Canceled) {
-		t.Errorf("the canceled put: %v", err)
-	}
-	release()
-	if err := f.putUnhurried(t, "m"); err != nil {
-		t.Errorf("a put once the log answers: %v", err)
-	}
-	var resp *pb.RangeResponse
-	err = unhurried(t, func() (err error) {
-		resp, err = f.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
-		return err
+	synctest.Test(t, func(t *testing.T) {
+		f := open(t, &memlog.Disk{}, Options{RequestTimeout: 20 * time.Millisecond})
+		release := stall(f.Store)
+		_, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})
+		if !errors.Is(err, ErrTimeout) {
+			t.Errorf("the put: %v, want ErrTimeout", err)
+		}
+		if _, err := f.Put(auth.Internal(t.Context()), &pb.PutRequest{Key: []byte("k-own")}); !errors.Is(err, ErrTimeout) {
+			t.Errorf("the server's put: %v, want ErrTimeout", err)
+		}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := f.Put(canceled, &pb.PutRequest{Key: []byte("l")}); !errors.Is(err, context.Canceled) {
+			t.Errorf("the canceled put: %v", err)
+		}
+		release()
+		if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("m")}); err != nil {
+			t.Errorf("a put once the log answers: %v", err)
+		}
+		resp, err := f.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+		if err != nil || len(resp.Kvs) != 1 || string(resp.Kvs[0].Key) != "k-own" {
+			t.Errorf("the puts that timed out: %v, %v", resp, err)
+		}
 	})
-	if err != nil || len(resp.Kvs) != 1 || string(resp.Kvs[0].Key) != "k-own" {
-		t.Errorf("the puts that timed out: %v, %v", resp, err)
-	}
 }
 
 // TestFullQueue: a request that finds the queue full waits for room, but not for ever.
 func TestFullQueue(t *testing.T) {
-	f := open(t, &memlog.Disk{}, Options{RequestTimeout: 20 * time.Millisecond})
-	release := stall(f.Store)
-	if !f.queue.bytes.TryTake("", maxQueuedBytes-2000) {
-		t.Fatal("the queue is not empty")
-	}
-	for range 2 {
-		_, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 100)})
-		if !errors.Is(err, ErrTimeout) {
-			t.Errorf("the put: %v, want ErrTimeout", err)
+	synctest.Test(t, func(t *testing.T) {
+		f := open(t, &memlog.Disk{}, Options{RequestTimeout: 20 * time.Millisecond})
+		release := stall(f.Store)
+		if !f.queue.bytes.TryTake("", maxQueuedBytes-2000) {
+			t.Fatal("the queue is not empty")
 		}
-	}
-	release()
-	f.queue.bytes.Free("", maxQueuedBytes-2000)
-	if err := f.putUnhurried(t, "k"); err != nil {
-		t.Errorf("a put once there is room: %v", err)
-	}
+		for range 2 {
+			_, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 100)})
+			if !errors.Is(err, ErrTimeout) {
+				t.Errorf("the put: %v, want ErrTimeout", err)
+			}
+		}
+		release()
+		f.queue.bytes.Free("", maxQueuedBytes-2000)
+		if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil {
+			t.Errorf("a put once there is room: %v", err)
+		}
+	})
 }
 
 // TestUserTakesHalfOfQueue: whatever one user sends while the committer is busy, others
@@ -204,25 +184,28 @@ func (farLog) Head(context.Context) (eventlog.Position, error) { return 1 << 40,
 // TestFenceTimeout: a fence has one limit for its whole wait, however often the state
 // changes.
 func TestFenceTimeout(t *testing.T) {
-	disk := new(memlog.Disk)
-	f := openOn(t, disk, farLog{disk.Open(nil)}, Options{RequestTimeout: 100 * time.Millisecond})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-	defer cancel()
-	fenced := make(chan error, 1)
-	go func() { fenced <- f.Fence(ctx) }() // with a new limit for each state it would never end: each put takes less than the limit
-	for {
-		select {
-		case err := <-fenced:
-			if !errors.Is(err, ErrTimeout) {
-				t.Errorf("the fence: %v, want ErrTimeout", err)
-			}
-			return
-		default:
-			if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil && !errors.Is(err, ErrTimeout) {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		disk := new(memlog.Disk)
+		f := openOn(t, disk, farLog{disk.Open(nil)}, Options{RequestTimeout: 100 * time.Millisecond})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		fenced := make(chan error, 1)
+		go func() { fenced <- f.Fence(ctx) }() // with a new limit for each state it would never end: each put takes less than the limit
+		for {
+			select {
+			case err := <-fenced:
+				if !errors.Is(err, ErrTimeout) {
+					t.Errorf("the fence: %v, want ErrTimeout", err)
+				}
+				return
+			default:
+				if _, err := f.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Millisecond)
 			}
 		}
-	}
+	})
 }
 
 // refusingLog appends nothing, and does not say so.
