@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
 )
 
@@ -56,6 +57,14 @@ func TestDeadSessionShortTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dead.Close(context.Background())
+	// The first periodic search follows an instance's first periodic report. The next one is 30 s later.
+	var loaded time.Time
+	testaid.Must(t, dead.QueryRow(t.Context(), "SELECT now()").Scan(&loaded))
+	testaid.Eventually(t, "both instances report", func() bool {
+		var n int
+		testaid.Must(t, dead.QueryRow(t.Context(), "SELECT count(*) FROM "+schema(t.Name())+".reader WHERE at > $1", loaded).Scan(&n))
+		return n == 2
+	})
 	p := dead.PgConn().StartPipeline(context.Background())
 	p.SendQueryParams("/* keelson */ UPDATE "+schema(t.Name())+".head SET fence = fence", nil, nil, nil, nil)
 	p.SendFlushRequest()
@@ -66,9 +75,11 @@ func TestDeadSessionShortTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := sharedtest.Put(head, "a")
-	for deadline := time.Now().Add(heartbeat.Limit() * 5 / 2); log.Append(t.Context(), &b) != nil; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the dead session still blocks writes")
+	// The session counts as dead after heartbeat.Limit. Each failure takes at least 700 ms, so a slow machine needs fewer of them.
+	most := int(2 * heartbeat.Limit() / (700 * time.Millisecond))
+	for failures := 0; log.Append(t.Context(), &b) != nil; failures++ {
+		if failures == most {
+			t.Fatalf("the dead session has blocked %d writes", failures)
 		}
 	}
 }
