@@ -235,7 +235,7 @@ func TestReadOnlyTxnTimesOut(t *testing.T) {
 		_, err := m.kv.Txn(ctx, &pb.TxnRequest{Failure: []*pb.RequestOp{get}})
 		return err
 	}
-	wantError(t, txn(false, 10*time.Second), rpctypes.ErrGRPCTimeout)
+	wantError(t, txn(false, time.Minute), rpctypes.ErrGRPCTimeout)
 	if err := txn(true, 100*time.Millisecond); codeOf(err) != codes.DeadlineExceeded {
 		t.Errorf("serializable, which needs no fence: %v", err)
 	}

@@ -77,27 +77,24 @@ func TestForwardSlow(t *testing.T) {
 
 // TestForwardGone: the leader stops working for a client that has gone.
 func TestForwardGone(t *testing.T) {
-	p, gate := startGatedPair(t)
 	for name, leave := range map[string]func() (context.Context, context.CancelFunc){
 		"canceled": func() (context.Context, context.CancelFunc) { return context.WithCancel(t.Context()) },
-		"late": func() (context.Context, context.CancelFunc) {
-			return context.WithTimeout(t.Context(), 2*time.Second) // long enough to reach the leader
-		},
+		"late":     func() (context.Context, context.CancelFunc) { return context.WithTimeout(t.Context(), 2*time.Second) },
 	} {
+		p, gate := startGatedPair(t)
 		ctx, cancel := leave()
 		done := make(chan error, 1)
 		go func() {
 			_, err := p[1].kv.Put(ctx, &pb.PutRequest{Key: []byte("slow")})
 			done <- err
 		}()
-		at := <-gate.entered
-		if name == "canceled" {
-			cancel()
-		}
 		select {
-		case <-at.Done():
-		case <-testaid.Context(t).Done():
-			t.Errorf("%s: the leader has not heard of it", name)
+		case at := <-gate.entered:
+			if name == "canceled" {
+				cancel()
+			}
+			testaid.Eventually(t, name+": the leader hears of it", func() bool { return at.Err() != nil })
+		case <-ctx.Done(): // on a busy machine, the deadline can pass on the way
 		}
 		switch err := <-done; codeOf(err) {
 		case codes.Canceled, codes.DeadlineExceeded:

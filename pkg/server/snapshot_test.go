@@ -128,11 +128,10 @@ func TestSnapshotReadSlowly(t *testing.T) {
 	m := filled(t)
 	m.server.snapshots.stallTimeout = time.Second
 	stream := m.begin(testaid.Context(t), t)
-	began := time.Now()
-	for {
+	for messages := 0; ; messages++ {
 		if _, err := stream.Recv(); err != nil {
-			if status.Code(err) != codes.DeadlineExceeded || time.Since(began) > 15*time.Second {
-				t.Errorf("%v after %v", err, time.Since(began))
+			if status.Code(err) != codes.DeadlineExceeded || messages > 75 { // of about 100; gRPC has buffered some
+				t.Errorf("%v after %d messages", err, messages)
 			}
 			return
 		}

@@ -378,12 +378,8 @@ func consistentLists(t *testing.T, c *cluster) {
 			t.Fatalf("after %d creates a list holds %d", i+1, len(list.Items))
 		}
 	}
-	took := time.Since(began)
-	t.Logf("%d creates, each followed by a consistent list: %v", n, took)
 	// Without progress notifications, the cache waits for 3 s per list.
-	if took > n*3*time.Second {
-		t.Errorf("%d consistent lists took %v", n, took)
-	}
+	testaid.TookAtMost(t, "the series of lists", began, n*3*time.Second)
 	first, err := api.List(t.Context(), metav1.ListOptions{ResourceVersion: "0"})
 	testaid.Must(t, err)
 	if len(first.Items) > n {

@@ -54,7 +54,7 @@ func TestReadUsage(t *testing.T) {
 	if err := f.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	for began := time.Now(); time.Since(began) < 10*time.Second; {
+	for range 200_000 { // these take seconds of CPU time
 		after, err := ReadUsage(os.Getpid())
 		if err != nil {
 			t.Fatal(err)
@@ -68,7 +68,7 @@ func TestReadUsage(t *testing.T) {
 			return
 		}
 	}
-	t.Error("10 s of reading and a MiB written do not show")
+	t.Error("the CPU time of reading and a MiB written do not show")
 }
 
 func TestFind(t *testing.T) {

@@ -42,9 +42,8 @@ func TestBackups(t *testing.T) {
 	revision := etcdtest.PutSome(t, clientOf(t, s), "a", "b", "a")
 	testaid.AwaitLog(t, hook, "backup done", max(3, testaid.CountLog(hook, "backup done")+2)) // the last one has begun after the puts
 	began := time.Now()
-	if err := s.Close(); err != nil || time.Since(began) > 15*time.Second {
-		t.Errorf("%v after %v", err, time.Since(began))
-	}
+	testaid.Must(t, s.Close())
+	testaid.TookAtMost(t, "the stop", began, 15*time.Second)
 	found, others := nodetest.BackupsIn(t, place)
 	if len(found) != 2 || len(others) != 0 {
 		t.Fatalf("%q and %q", found, others)

@@ -76,7 +76,7 @@ func expect(t *testing.T, blobs Blobs, compacted, wantOldest int64, want []int64
 }
 
 func TestKeep(t *testing.T) {
-	ctx, blobs := t.Context(), InDirectory(t.TempDir())
+	ctx, blobs, began := t.Context(), InDirectory(t.TempDir()), time.Now()
 	expect(t, blobs, 5, 5, nil)
 	a := New(blobs, options())
 	a.Begin(ctx, 1000, -1, true)
@@ -91,7 +91,7 @@ func TestKeep(t *testing.T) {
 	a.Keep(ctx, &records{}, seqs(700, 750), 1000)()
 	a.Finish(ctx, 1000)
 	expect(t, blobs, 1000, 0, slices.Sorted(slices.Values(append(seqs(1, 700), seqs(700, 750)...))))
-	if stats := a.Stats(); stats.Bytes == 0 || time.Since(stats.Oldest) > time.Minute {
+	if stats := a.Stats(); stats.Bytes == 0 || stats.Oldest.Before(began.Add(-time.Minute)) {
 		t.Errorf("the figures are %+v", stats)
 	}
 

@@ -218,7 +218,6 @@ func TestGatewayLittleMemory(t *testing.T) {
 // ever.
 func TestGatewayReplies(t *testing.T) {
 	g := newClient(t, 0)
-	g.replyTimeout = 3 * time.Second // it also applies to the clients that read
 	for _, key := range []string{"YQ==", "Yg=="} {
 		if resp := g.post(t, "/v3/kv/put", `{"key":"`+key+`","value":"`+strings.Repeat("A", 1<<20)+`"}`); resp.code != 200 {
 			t.Fatalf("put: %d", resp.code)
@@ -238,6 +237,7 @@ func TestGatewayReplies(t *testing.T) {
 	g.replies.Free("", maxReplyBytes)
 
 	// A pipe has no buffers, so only the timeout can end the response.
+	g.replyTimeout = 0
 	conn, served := net.Pipe()
 	defer conn.Close()
 	server := httptest.NewUnstartedServer(g.http.Config.Handler)
@@ -257,6 +257,7 @@ func TestGatewayReplies(t *testing.T) {
 	if rest, err := io.ReadAll(conn); err != nil || len(rest) >= 1<<20 {
 		t.Errorf("after the timeout the client reads %d bytes, %v", len(rest), err)
 	}
+	g.replyTimeout = time.Hour
 	if resp := g.post(t, "/v3/kv/range", list); resp.code != 200 {
 		t.Errorf("with room again: %d", resp.code)
 	}

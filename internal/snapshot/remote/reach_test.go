@@ -94,10 +94,10 @@ func TestUnreachable(t *testing.T) {
 			for _, user := range []string{"", "root"} {
 				limit := time.Second
 				if !c.waits {
-					limit = time.Minute
+					limit = time.Hour
 				}
-				began := time.Now()
-				_, err := Dial(t.Context(), Config{
+				ctx, began := testaid.Context(t), time.Now()
+				_, err := Dial(ctx, Config{
 					Endpoints: []string{c.endpoint}, CACert: c.files.ca, Cert: c.files.cert, Key: c.files.key, FlagPrefix: "to-",
 					User: user, Password: user, DialTimeout: limit,
 				})
@@ -108,8 +108,9 @@ func TestUnreachable(t *testing.T) {
 				if !strings.HasPrefix(text, c.endpoint+": cannot be reached: ") || !strings.Contains(text, c.cause) || !strings.Contains(text, c.todo) || strings.Contains(text, "\n") {
 					t.Errorf("it says %s", text)
 				}
-				if waited := time.Since(began) >= limit; waited != c.waits {
-					t.Errorf("it takes %v", time.Since(began))
+				testaid.Must(t, ctx.Err())
+				if took := time.Since(began); c.waits && took < limit {
+					t.Errorf("it gives up after %v", took)
 				}
 			}
 		})

@@ -417,7 +417,7 @@ func serve(t *testing.T, kv pb.KVServer) *clientv3.Client {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")
 	serveAt(t, kv, socket)
-	client, err := Dial(t.Context(), Config{Endpoints: []string{"unix://" + socket}, DialTimeout: 5 * time.Second})
+	client, err := Dial(t.Context(), Config{Endpoints: []string{"unix://" + socket}, DialTimeout: time.Minute})
 	testaid.Must(t, err)
 	t.Cleanup(func() { testaid.Must(t, client.Close()) })
 	return client

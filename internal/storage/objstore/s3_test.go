@@ -111,7 +111,14 @@ func TestS3Fails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newStorage(t, name == "cut off")
-			s.SetFault(tt.fault(s))
+			fault := tt.fault(s)
+			var uploads atomic.Int64
+			s.SetFault(func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method == http.MethodPut {
+					uploads.Add(1)
+				}
+				return fault(w, r)
+			})
 			opt := s3config.Options{}
 			if name == "slow" || name == "does not read" {
 				opt.Patience = 300 * time.Millisecond
@@ -119,13 +126,15 @@ func TestS3Fails(t *testing.T) {
 			if name == "does not read" {
 				defer close(failed)
 			}
-			start := time.Now()
-			err := s.place(t, opt).Keep(t.Context(), testaid.FileOfSize(t, tt.size), "backup")
+			ctx, start := testaid.Context(t), time.Now()
+			err := s.place(t, opt).Keep(ctx, testaid.FileOfSize(t, tt.size), "backup")
 			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "s3://backups/some/prefix") || strings.Contains(err.Error(), secretKey) {
 				t.Errorf("%v, want %q", err, tt.want)
 			}
-			if took := time.Since(start); took > 15*time.Second {
-				t.Errorf("it took %v", took)
+			testaid.Must(t, ctx.Err())
+			testaid.TookAtMost(t, "the failure", start, 15*time.Second)
+			if n := uploads.Load(); n > s3Tries+1 { // a part may precede the one that fails
+				t.Errorf("%d requests to upload", n)
 			}
 			if objects := s.Objects(t); len(objects) != 0 {
 				t.Errorf("%q is there", objects)
@@ -211,18 +220,24 @@ func TestS3Stop(t *testing.T) {
 				}
 				_, _ = io.Copy(io.Discard, r.Body)
 				hangs <- struct{}{}
-				<-r.Context().Done()
+				select {
+				case <-r.Context().Done():
+				case <-t.Context().Done():
+				}
 				return true
 			})
 			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan error)
-			go func() { done <- s.place(t, s3config.Options{}).Keep(ctx, testaid.FileOfSize(t, size), "backup") }()
+			place, file := s.place(t, s3config.Options{Patience: time.Hour}), testaid.FileOfSize(t, size)
+			done := make(chan error, 1)
+			go func() { done <- place.Keep(ctx, file, "backup") }()
 			<-hangs
 			start := time.Now()
 			cancel()
-			if err := <-done; !errors.Is(err, context.Canceled) || time.Since(start) > abortTimeout+3*time.Second {
-				t.Errorf("%v after %v", err, time.Since(start))
+			testaid.Eventually(t, "Keep returns", func() bool { return len(done) > 0 })
+			if err := <-done; !errors.Is(err, context.Canceled) {
+				t.Errorf("got %v, want the cancellation", err)
 			}
+			testaid.TookAtMost(t, "the stop", start, abortTimeout+3*time.Second)
 		})
 	}
 }

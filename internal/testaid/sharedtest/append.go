@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // race lets several instances append at once: each batch must be stored once, and
@@ -96,9 +97,7 @@ func (s *Suite[L]) timeout(t *testing.T) {
 	if _, err := log.Tail(context.Background(), 0, 1); !errors.Is(err, s.ErrUnavailable) {
 		t.Fatalf("Tail, which must wait for that: %v, want ErrUnavailable", err)
 	}
-	if took := time.Since(start); took > 10*time.Second {
-		t.Errorf("that took %v", took)
-	}
+	testaid.TookAtMost(t, "giving up twice", start, 10*time.Second)
 	release()
 	tail, err := log.Tail(context.Background(), 0, 1)
 	for errors.Is(err, s.ErrUnavailable) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keelson-io/keelson/internal/eventlog"
-	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
+	"github.com/keelson-io/keelson/internal/testaid"
 )
 
 // compactWaits: Compact does not delete what another running instance has not read.
@@ -33,12 +33,11 @@ func (s *Suite[L]) compactWaits(t *testing.T) {
 	if err := other.Report(); err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
-	if err := log.Compact(context.Background(), []int64{1}); err != nil {
-		t.Fatalf("Compact: %v", err)
+	if read, err := log.Behind(true); err != nil || read != 3 { // so Compact need not wait for the report to expire
+		t.Fatalf("the other instance has reported %d, want 3: %v", read, err)
 	}
-	if took := time.Since(start); took > logstate.ReaderTerm/2 {
-		t.Errorf("Compact took %v", took)
+	if err := log.Compact(testaid.Context(t), []int64{1}); err != nil {
+		t.Fatalf("Compact: %v", err)
 	}
 	if _, err := log.Values(context.Background(), []int64{1}, nil); !errors.Is(err, eventlog.ErrCompacted) {
 		t.Errorf("Values: %v, want ErrCompacted", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
+	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 )
 
@@ -94,9 +95,13 @@ func TestTimeoutBehindPooler(t *testing.T) {
 func TestSlowCommitsBehindPooler(t *testing.T) {
 	t.Parallel()
 	p := behindPooler(t, "30")
+	timeout := time.Minute
+	if tier.Exhaustive() { // a busy machine may use up the rest of the default
+		timeout = 0
+	}
 	var logs []*postgres.Log
 	for range 5 {
-		log, err := postgres.Open(t.Context(), postgres.Options{URL: p.url(), Logger: sharedtest.Quiet()})
+		log, err := postgres.Open(t.Context(), postgres.Options{URL: p.url(), Timeout: timeout, Logger: sharedtest.Quiet()})
 		testaid.Must(t, err)
 		defer log.Close()
 		sharedtest.Load(t, log)
