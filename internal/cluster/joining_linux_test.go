@@ -56,7 +56,8 @@ type machine struct {
 
 // newMachines returns machines that share a token.
 func newMachines(t *testing.T, count int) (all []*machine) {
-	network, token := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)), jointoken.New()
+	network := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)) // unseeded: other processes must get other addresses
+	token := jointoken.New()
 	for i := range count {
 		dir, err := os.MkdirTemp("", "join") // short enough for a socket
 		testaid.Must(t, err)

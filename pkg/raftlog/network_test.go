@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -20,16 +18,13 @@ import (
 // seeds returns some to try, even and odd, or the one of KEELSON_SEED.
 func seeds(t *testing.T, n int) []uint64 {
 	t.Helper()
-	if env := os.Getenv("KEELSON_SEED"); env != "" {
-		seed, err := strconv.ParseUint(env, 10, 64)
-		if err != nil {
-			t.Fatalf("KEELSON_SEED=%q: it is a number", env)
-		}
-		return []uint64{seed}
+	first := testaid.Seed(t, 2)
+	if testaid.Replays() {
+		n = 1
 	}
 	var all []uint64
 	for i := range uint64(n) {
-		all = append(all, rand.Uint64()&^1|i%2)
+		all = append(all, first+i)
 	}
 	return all
 }

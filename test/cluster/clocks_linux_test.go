@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -34,7 +35,7 @@ func TestClocks(t *testing.T) {
 		}
 		return path
 	})
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 	testLessor(c, func(_ *cluster, leader *node) { leader.Kill() }, func(_ *cluster, leader *node) { leader.Restart() })
 	c.finish(load, c.nodes...)
 }

@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -74,7 +75,7 @@ const sector = 512
 // lost.
 func TestTornRaftLog(t *testing.T) {
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	c := startCluster(t, 3)
 	load := c.startLoad(faults.StartLoad(t, rnd), c.nodes...)
 	for range faults.Rounds(t) {
@@ -144,7 +145,7 @@ var damages = []damaged{
 func TestDamage(t *testing.T) {
 	tier.Full(t)
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	c := startCluster(t, 3)
 	written := make([]int64, damagedKeys) // the revision of each key
 	for n := range damagedKeys {

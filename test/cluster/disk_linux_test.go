@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faultdisk"
@@ -40,7 +41,7 @@ var failures = []failure{
 func TestDiskFails(t *testing.T) {
 	tier.Full(t)
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	var disks []*faultdisk.Disk
 	for range 3 {
 		disks = append(disks, faultdisk.New(t, harness.KeelsonBinary(t)))

@@ -76,7 +76,7 @@ func TestFailoverIsOnlyAPause(t *testing.T) {
 			t.Parallel()
 			witness := harness.TempDir(t)
 			c, disks := startFailoverCluster(t, witness, slices.Repeat([]string{harness.KeelsonBinary(t)}, n)...)
-			rnd := faults.NewRandom(t)
+			rnd := testaid.NewRandom(t)
 			for range faults.Rounds(t) {
 				for _, f := range failovers {
 					if n == 2 {

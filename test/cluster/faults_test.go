@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -72,13 +73,13 @@ func TestFaults(t *testing.T) {
 				tier.Full(t)
 			}
 			t.Parallel() // mostly waiting
-			testFaults(t, n, faults.NewRandom(t))
+			testFaults(t, n, testaid.NewRandom(t))
 		})
 	}
 	for _, f := range failed {
 		t.Run(fmt.Sprint("seed ", f.seed), func(t *testing.T) {
 			t.Parallel()
-			testFaults(t, f.nodes, faults.Seeded(t, f.seed))
+			testFaults(t, f.nodes, testaid.Seeded(f.seed))
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -137,7 +138,7 @@ func TestFullDisk(t *testing.T) {
 		disks = append(disks, newSmallDisk(t, filepath.Join(x.Dir, "data")))
 	})
 	diskOf := func(x *node) *smallDisk { return disks[indexOf(c.nodes, x)] }
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 	load.Flows("before a disk is full")
 
 	full := c.leader()

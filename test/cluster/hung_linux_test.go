@@ -169,7 +169,7 @@ func testHungNode(t *testing.T, c onDisks, role string) {
 	sick := c.pick(role)
 	users := []*user{newUser(t, "alone", sick), newUser(t, "first", c.nodes...), newUser(t, "second", c.nodes...)}
 	work(t, 3, users...)
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), sick, c.others(sick)[0])
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), sick, c.others(sick)[0])
 	load.Flows("before the fault")
 
 	resume := c.hang(sick)
@@ -271,7 +271,7 @@ func TestSharedStallEndsNoWatch(t *testing.T) {
 				testaid.Must(t, err)
 				streams = append(streams, stream)
 			}
-			load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+			load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 			load.Flows("before the stall")
 			nodes := stalled(c)
 			resume := c.hang(nodes...)

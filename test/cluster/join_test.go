@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -116,7 +117,7 @@ func (c *cluster) formed(all []*joiner) {
 func TestJoinUnderFaults(t *testing.T) {
 	tier.Full(t)
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	c, all := newJoiners(t, 3)
 	cutOff := all[rnd.IntN(3)]
 	cutOff.proxy.Block(func(int) bool { return true })

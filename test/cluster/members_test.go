@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -28,7 +29,7 @@ import (
 func TestMembers(t *testing.T) {
 	tier.Full(t)
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	c := startCluster(t, 1)
 	first := c.nodes[0]
 	for i := range 32 { // large enough that sending it takes a while

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -151,7 +152,7 @@ func TestPartitions(t *testing.T) {
 				tier.Full(t)
 			}
 			t.Parallel() // mostly waiting
-			rnd := faults.NewRandom(t)
+			rnd := testaid.NewRandom(t)
 			c := startCluster(t, n)
 			load := c.startLoad(faults.StartLoad(t, rnd), c.nodes...)
 			for range faults.Rounds(t) {

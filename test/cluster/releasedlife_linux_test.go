@@ -95,7 +95,7 @@ func TestReleasedReturn(t *testing.T) {
 func TestRollingUpgradeOfJoiners(t *testing.T) {
 	t.Parallel()
 	c, all := startReleasedJoiners(t)
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 	restart := func(j *joiner, program string) {
 		load.Flows("before " + j.name + " restarts")
 		testaid.Must(t, j.Stop())

@@ -64,7 +64,7 @@ func (c *cluster) makeLeader(to *node) {
 func (c *cluster) hangLeader(sick *node, disk *faultdisk.Disk) {
 	t := c.t
 	c.makeLeader(sick)
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 	load.Flows("before the fault")
 	resume := disk.Hang()
 	defer resume()

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -19,7 +20,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	current, previous := harness.KeelsonBinary(t), harness.PreviousBinary(t)
 	c := startClusterOf(t, 3, func(int) string { return previous })
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), c.nodes...)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), c.nodes...)
 	for _, program := range []string{current, previous} {
 		for _, x := range c.nodes {
 			load.Flows("before " + x.name + " restarts")

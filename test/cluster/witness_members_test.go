@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -73,7 +74,7 @@ func TestWitnessFollowsMembers(t *testing.T) {
 		})
 	}
 	a := start()
-	load := c.startLoad(faults.StartLoad(t, faults.NewRandom(t)), a)
+	load := c.startLoad(faults.StartLoad(t, testaid.NewRandom(t)), a)
 	b := start("--join", a.peerURL())
 	harness.AwaitFailover(t, a.Server, b.Server)
 	faults.Retry(t, "the member list", func(ctx context.Context) error {

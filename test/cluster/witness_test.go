@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -163,7 +164,7 @@ func (p *pair) partition(load *faults.Load, rnd *rand.Rand, shapes int) {
 // linearizable and that both nodes end with the same data.
 func testWitness(t *testing.T, storage http.Handler, losses []loss, shapes int) {
 	t.Parallel() // mostly waiting
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	p := startPair(t, storage)
 	load := p.startLoad(faults.StartLoad(t, rnd), p.nodes...)
 	for range faults.Rounds(t) {

@@ -207,7 +207,7 @@ func startCrashes(t *testing.T, db fragile, pooled bool, v versions) *crashes {
 		url := harness.PostgresURL(harness.StartProxy(t, dir).Dir, schema, params...)
 		return &instance{name: name, Server: harness.NewServer(t, harness.Keelson, program, "--name", name, "--datastore", url)}
 	}
-	c := &crashes{t: t, rnd: faults.NewRandom(t), db: db, unaware: v.unaware}
+	c := &crashes{t: t, rnd: testaid.NewRandom(t), db: db, unaware: v.unaware}
 	c.writing = []*instance{prepare("a", false), prepare("b", false)}
 	c.reader, c.visitor = prepare("reader", v.reader), prepare("visitor", v.visitor)
 	if !v.late {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -155,7 +156,7 @@ var galeraHarms = []galeraHarm{
 // testGalera connects instance i to the node that first returns, with the other nodes as
 // spares.
 func testGalera(t *testing.T, first func(instance int) int) {
-	rnd := faults.NewRandom(t)
+	rnd := testaid.NewRandom(t)
 	g := harness.StartGalera(t, 3)
 	c := &cluster{t: t}
 	load := faults.StartLoad(t, rnd)

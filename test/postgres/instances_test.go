@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -25,24 +26,24 @@ func TestInstances(t *testing.T) {
 	for _, n := range []int{2, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
-			testInstances(t, startCluster(t, n), faults.NewRandom(t))
+			testInstances(t, startCluster(t, n), testaid.NewRandom(t))
 		})
 	}
 	for _, seed := range failed {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			testInstances(t, startCluster(t, 3), faults.Seeded(t, seed))
+			testInstances(t, startCluster(t, 3), testaid.Seeded(seed))
 		})
 	}
 	t.Run("MariaDB", func(t *testing.T) {
 		tier.Full(t)
 		t.Parallel()
-		testInstances(t, startOnMariaDB(t, 3), faults.NewRandom(t))
+		testInstances(t, startOnMariaDB(t, 3), testaid.NewRandom(t))
 	})
 	t.Run("without a pooler", func(t *testing.T) {
 		tier.Full(t)
 		t.Parallel()
-		testInstances(t, startDirect(t, 3), faults.NewRandom(t))
+		testInstances(t, startDirect(t, 3), testaid.NewRandom(t))
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
 )
@@ -117,7 +118,7 @@ func TestRollingUpgrade(t *testing.T) {
 			"--name", name, "--datastore", c.db.URL(schema))})
 	}
 	keepLog(t, c.db)
-	load := faults.StartLoad(t, faults.NewRandom(t))
+	load := faults.StartLoad(t, testaid.NewRandom(t))
 	load.Add("either", c.endpoints()...)
 	load.Add("the other", c.endpoints()...)
 	progress := func() { load.Flows("by instances of two versions") }

@@ -10,7 +10,6 @@ import (
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
-	"github.com/keelson-io/keelson/test/internal/faults"
 )
 
 var rebased = regexp.MustCompile(`(?m)^keelson_postgres_rebased_appends_total \d\d`)
@@ -31,7 +30,7 @@ func TestEtcdValidators(t *testing.T) {
 	}
 	for name, start := range map[string]func(*testing.T, int) *cluster{"pooler": startCluster, "direct": startDirect} {
 		t.Run(name, func(t *testing.T) {
-			c, rnd := start(t, 3), faults.NewRandom(t)
+			c, rnd := start(t, 3), testaid.NewRandom(t)
 			c.instances[2].Program = harness.PreviousBinary(t)
 			c.instances[2].Restart()
 			traffic := exec.CommandContext(t.Context(), program, c.endpoints()...)

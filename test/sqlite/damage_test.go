@@ -11,6 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -40,7 +41,7 @@ func TestDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	srv.MayExit = true
-	outcomes, rnd := map[string]int{}, faults.NewRandom(t)
+	outcomes, rnd := map[string]int{}, testaid.NewRandom(t)
 	for round := range 18 {
 		running := round%3 == 0
 		damaged := bytes.Clone(whole)

@@ -45,24 +45,6 @@ func Rounds(t testing.TB) uint64 {
 	return Number(t, "KEELSON_CRASH_ROUNDS", 1)
 }
 
-// NewRandom returns a source of random numbers. The seed is KEELSON_SEED, or depends on
-// the time. It is logged if the test fails.
-func NewRandom(t testing.TB) *rand.Rand {
-	t.Helper()
-	return Seeded(t, Number(t, "KEELSON_SEED", uint64(time.Now().UnixNano())))
-}
-
-// Seeded returns a source with this seed, which is logged if the test fails.
-func Seeded(t testing.TB, seed uint64) *rand.Rand {
-	t.Helper()
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("KEELSON_SEED=%d", seed)
-		}
-	})
-	return rand.New(rand.NewPCG(seed, 0))
-}
-
 // UpTo returns a random time below d.
 func UpTo(rnd *rand.Rand, d time.Duration) time.Duration {
 	return time.Duration(rnd.Int64N(int64(d)))
