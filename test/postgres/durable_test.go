@@ -184,7 +184,6 @@ type crashes struct {
 	db              fragile
 	writing         []*instance
 	reader, visitor *instance
-	unaware         bool // see versions
 	load            *faults.Load
 	writers         *faults.Writers
 	observers       *observers
@@ -207,7 +206,7 @@ func startCrashes(t *testing.T, db fragile, pooled bool, v versions) *crashes {
 		url := harness.PostgresURL(harness.StartProxy(t, dir).Dir, schema, params...)
 		return &instance{name: name, Server: harness.NewServer(t, harness.Keelson, program, "--name", name, "--datastore", url)}
 	}
-	c := &crashes{t: t, rnd: testaid.NewRandom(t), db: db, unaware: v.unaware}
+	c := &crashes{t: t, rnd: testaid.NewRandom(t), db: db}
 	c.writing = []*instance{prepare("a", false), prepare("b", false)}
 	c.reader, c.visitor = prepare("reader", v.reader), prepare("visitor", v.visitor)
 	if !v.late {
@@ -227,7 +226,7 @@ func startCrashes(t *testing.T, db fragile, pooled bool, v versions) *crashes {
 		c.observers.add(i, observing{puts: true})
 	}
 	c.load.Watchers.Add(c.reader.name, c.reader.client(t), 2)
-	c.observers.add(c.reader, observing{mayFail: v.reader && v.unaware})
+	c.observers.add(c.reader, observing{mayFail: v.reader})
 	if !v.late {
 		c.load.Add(c.visitor.name, c.visitor.Endpoint)
 	}
@@ -300,7 +299,7 @@ func (c *crashes) crashDuringStart() {
 		time.Sleep(1500 * time.Millisecond) // a server that is right does not get ready
 	})
 	err := <-started
-	if err != nil && c.unaware {
+	if err != nil && c.visitor.Program != harness.KeelsonBinary(c.t) {
 		err = c.visitor.TryRestart() // an unaware server exits if the head that it has loaded is lost
 	}
 	testaid.Must(c.t, err)
