@@ -11,15 +11,20 @@ import (
 // errLeftOpen is not final, so the outcome of an append is unknown: the pooler decides it.
 var errLeftOpen = errors.New("a connection pooler opens transactions and does not commit them: " + pgpoolAdvice)
 
+var errLostInTransaction = errors.New("the connection timed out or broke during a transaction")
+
 const pgpoolAdvice = "connect directly, or set Pgpool's backend_clustering_mode=streaming_replication"
 
 // checkIdle fails if c is in a transaction. Most of keelson's writes are single statements,
 // whose success proves a commit only outside of one.
 func checkIdle(c *pgx.Conn) error {
-	if c.PgConn().TxStatus() != 'I' {
-		return errLeftOpen
+	switch {
+	case c.PgConn().TxStatus() == 'I':
+		return nil
+	case c.IsClosed(): // the status is that of its last answer
+		return errLostInTransaction
 	}
-	return nil
+	return errLeftOpen
 }
 
 // checkAutocommit refuses a new connection through Pgpool in raw mode, which sends BEGIN when

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/keelson-io/keelson/internal/eventlog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog"
 	"github.com/keelson-io/keelson/internal/storage/sqllog/logstate"
@@ -15,6 +17,19 @@ func (l *Log) SettingSource(ctx context.Context, name string) (source string, er
 	err = l.pool.QueryRow(ctx, "SELECT source FROM pg_settings WHERE name = $1", name).Scan(&source)
 	return source, err
 }
+
+// Optional runs statements and ignores their error, as the optional steps of a start do.
+func (l *Log) Optional(ctx context.Context, statements ...string) error {
+	return l.with(ctx, func(c *pgx.Conn) error {
+		for _, sql := range statements {
+			_, _ = c.Exec(ctx, sql)
+		}
+		return nil
+	})
+}
+
+// ErrLeftOpen blames a pooler.
+var ErrLeftOpen = errLeftOpen
 
 func (l *Log) FailAppend(persisted bool) { l.core.FailAppend(persisted) }
 

@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/keelson-io/keelson/internal/storage/sqllog/heartbeat"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/sharedtest"
+	"github.com/keelson-io/keelson/pkg/drivers/postgres"
 )
 
 // TestCompactLargeValues: each statement of a compaction is small, so no timeout undoes it forever.
@@ -39,6 +41,20 @@ func TestCompactLargeValues(t *testing.T) {
 	}
 	if _, records := sharedtest.Load(t, log); len(records) != 1 {
 		t.Errorf("%d records are left, want 1", len(records))
+	}
+}
+
+// TestLostConnectionBlamesNoPooler: a connection that times out or breaks keeps its last transaction status.
+func TestLostConnectionBlamesNoPooler(t *testing.T) {
+	log, err := suite.Open(url(t, t.Name()), time.Minute, sharedtest.Quiet())
+	testaid.Must(t, err)
+	defer log.Close()
+	if err := log.Optional(t.Context(), "BEGIN"); !errors.Is(err, postgres.ErrLeftOpen) {
+		t.Errorf("an open transaction: %v", err)
+	}
+	err = log.Optional(t.Context(), "BEGIN", "SELECT pg_terminate_backend(pg_backend_pid())")
+	if err == nil || errors.Is(err, postgres.ErrLeftOpen) {
+		t.Errorf("a lost connection: %v", err)
 	}
 }
 
