@@ -10,6 +10,12 @@ import (
 // RecheckPause is how soon the peer port ends the call of a node that is no member any more.
 const RecheckPause = recheckPause
 
+// AddFormatless asks the node to add a newcomer of a build that reads no roster.
+func (n *Node) AddFormatless(ctx context.Context, peerURL string) error {
+	_, err := n.addNewcomer(ctx, profile{PeerURLs: []string{peerURL}})
+	return err
+}
+
 // hostsFunc is a resolver without SRV records.
 type hostsFunc func(host string) ([]string, error)
 

@@ -223,6 +223,16 @@ func TestSteadyNodes(t *testing.T) {
 	})
 }
 
+func TestOlderNewcomerIsRefused(t *testing.T) {
+	t.Parallel()
+	dir, ctx := testaid.ShortDir(t), testaid.Context(t)
+	leader := embedtest.StartAll(t, embedtest.Configs(dir, 1)...)[0]
+	testaid.Eventually(t, "the newcomer is refused for its age", func() bool { // the roster follows the first election
+		err := leader.Member.AddFormatless(ctx, "unix://"+dir+"/p2")
+		return err != nil && strings.Contains(err.Error(), "older keelson")
+	})
+}
+
 // join starts a node that joins, and returns what Start returns, once it does.
 func join(ctx context.Context, t *testing.T, cfg embed.Config) (*test.Hook, <-chan error) {
 	t.Helper()
