@@ -2,6 +2,7 @@ package internal
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -12,6 +13,9 @@ func TestGateDoesNotJudgeByTime(t *testing.T) {
 	bound := regexp.MustCompile(`time\.Since\(\w+\)(?:; \w+)? >=? (.*)\n\s*t\.(?:Error|Fatal)`)
 	generous := regexp.MustCompile(`time\.(Minute|Hour)|[pP]atience`)
 	for path, text := range filesNamed(t, "_test.go") {
+		if !strings.Contains(text, "time.Since(") {
+			continue
+		}
 		for _, function := range test.FindAllStringSubmatch(text, -1) {
 			for _, found := range bound.FindAllStringSubmatch(function[0], -1) {
 				if !exempt.MatchString(function[0]) && !generous.MatchString(found[1]) {

@@ -93,7 +93,7 @@ func TestChoicesAreSeeded(t *testing.T) {
 	benchmark := regexp.MustCompile(`(?ms)^func Benchmark.*?^}$`)
 	unseeded := regexp.MustCompile(`(?m)^.*(rand\.(N|Perm|Shuffle|(Int|Uint|Float)\d*N?)\(|(NewPCG|[sS]eed).*time\.Now).*$`)
 	for path, text := range filesNamed(t, "_test.go") {
-		if strings.HasSuffix(path, "bench_test.go") {
+		if strings.HasSuffix(path, "bench_test.go") || !strings.Contains(text, "math/rand") {
 			continue
 		}
 		for _, line := range unseeded.FindAllString(benchmark.ReplaceAllString(text, ""), -1) {

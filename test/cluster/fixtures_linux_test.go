@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -20,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/keelson-io/keelson/internal/testaid"
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/etcdtest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
@@ -244,22 +244,6 @@ func storedPair(t *testing.T, archive string, args ...string) []*harness.Server 
 	return storedNodes(t, archive, []string{"a", "b"}, append(args, "--initial-cluster=a=unixs://a:2380,b=unixs://b:2380")...)
 }
 
-func startAll(t *testing.T, nodes []*harness.Server) {
-	t.Helper()
-	var starting sync.WaitGroup
-	for _, s := range nodes {
-		starting.Go(func() { // a node is healthy only once there is a leader
-			if err := s.TryRestart(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	starting.Wait()
-	if t.Failed() {
-		t.FailNow()
-	}
-}
-
 // TestStoredLazySync opens the marker and the spill of a killed server. Only the spill has the write at revision 3.
 func TestStoredLazySync(t *testing.T) {
 	t.Parallel()
@@ -317,7 +301,7 @@ func TestStoredProtection(t *testing.T) {
 	})
 	eachFixture(t, "cluster", func(t *testing.T, name string) {
 		nodes := storedPair(t, name)
-		startAll(t, nodes)
+		clustertest.Start(nodes...)
 		awaitMissingSchedule(t, nodes[1])
 		says(t, 0, "get /key --from="+nodes[1].Endpoint, "replicated")
 	})

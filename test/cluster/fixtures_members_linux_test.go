@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keelson-io/keelson/internal/testaid/clustertest"
 	"github.com/keelson-io/keelson/internal/testaid/tier"
 	"github.com/keelson-io/keelson/test/harness"
 	"github.com/keelson-io/keelson/test/internal/faults"
@@ -35,7 +36,7 @@ func awaitOutput(t *testing.T, line, want string) {
 func TestStoredRoster(t *testing.T) {
 	t.Parallel()
 	c, servers := storedJoiners(t, "d019afc4/roster")
-	startAll(t, servers)
+	clustertest.Start(servers...)
 	for _, s := range servers {
 		wantStoredWrites(t, s.Endpoint)
 		if strings.Contains(string(s.Log()), "sending a snapshot") {
@@ -55,7 +56,7 @@ func TestStoredNonvoters(t *testing.T) {
 	servers[0].Restart()
 	says(t, 1, "member resize 3"+endpoints, "once all its members answer")
 
-	startAll(t, servers[1:])
+	clustertest.Start(servers[1:]...)
 	awaitOutput(t, "member resize 3"+endpoints, "already has the size 3")
 	awaitOutput(t, "status"+endpoints, "Node c was deleted")
 	c.awaitVoters(1, 3)
@@ -73,7 +74,7 @@ func TestStoredRemovals(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	c, servers := storedJoiners(t, "ff0d5a77/removed")
-	startAll(t, servers[:2])
+	clustertest.Start(servers[:2]...)
 	c.awaitVoters(2, 2)
 	for _, name := range []string{"cp0.internal", "cp1", "abc2", "https://cp3:2380"} {
 		remove := "member remove " + name + " --endpoints=" + servers[0].Endpoint
