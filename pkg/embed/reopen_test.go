@@ -23,7 +23,6 @@ import (
 	"github.com/keelson-io/keelson/internal/health"
 	"github.com/keelson-io/keelson/internal/testaid"
 	"github.com/keelson-io/keelson/internal/testaid/pgtest"
-	"github.com/keelson-io/keelson/internal/testaid/tier"
 )
 
 // execSQL runs SQL as a person with a shell would.
@@ -303,9 +302,7 @@ func TestPostgresReopening(t *testing.T) {
 	if _, err := b.KeepAliveOnce(ctx, 7); !errors.Is(err, rpctypes.ErrNoLeader) {
 		t.Errorf("a renewal: %v, want Unavailable: no leader", err)
 	}
-	if took := time.Since(start); tier.Runs("full") && took > 15*time.Second {
-		t.Errorf("that took %v", took)
-	}
+	testaid.TookAtMost(t, "the renewal", start, 15*time.Second)
 	execSQL(t, db, "GRANT SELECT ON keelson.version TO modest")
 	if err := <-listed; err != nil {
 		t.Errorf("the streamed list: %v", err)
@@ -339,9 +336,7 @@ func TestPostgresStopReopening(t *testing.T) {
 	if err := a.Server.Close(); err != nil {
 		t.Errorf("Close: %v", err)
 	}
-	if took := time.Since(start); tier.Runs("full") && took > 5*time.Second {
-		t.Errorf("the stop took %v", took)
-	}
+	testaid.TookAtMost(t, "the stop", start, 5*time.Second)
 }
 
 // TestPostgresLossWhileStopping: a server that would have opened its data again, had it
@@ -427,9 +422,7 @@ func TestPostgresReadOnly(t *testing.T) {
 	if _, err := a.Put(t.Context(), "k", ""); !errors.Is(err, rpctypes.ErrNoLeader) && !errors.Is(err, rpctypes.ErrTimeout) {
 		t.Errorf("Put: %v, want Unavailable", err)
 	}
-	if took := time.Since(start); tier.Runs("full") && took > 20*time.Second {
-		t.Errorf("that took %v", took)
-	}
+	testaid.TookAtMost(t, "the write", start, 20*time.Second)
 	waitLog(ctx, t, a, "the database does not answer")
 	said := false
 	for _, e := range a.logs.AllEntries() {

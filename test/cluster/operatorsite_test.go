@@ -112,7 +112,8 @@ func (o *operated) await(what string, check func() error) {
 }
 
 func (o *operated) metrics(x *siteServer) string {
-	_, text, _ := (&harness.Server{Socket: strings.TrimPrefix(x.endpoint, "unix://")}).Get(o.t.Context(), "/metrics") // callers wait for a line
+	server := harness.Server{Socket: strings.TrimPrefix(x.endpoint, "unix://")}
+	_, text, _ := server.Get(o.t.Context(), "/metrics") // callers wait for a line
 	return text
 }
 
