@@ -177,7 +177,10 @@ func TestRecoveryStopsReturningNodes(t *testing.T) {
 	for _, m := range []*machine{b, c} {
 		m.start()
 		testaid.Eventually(t, "an old node stops", func() bool { return closed(m.ended) })
-		if !errors.Is(m.err, eventlog.ErrRemoved) || !strings.Contains(m.said(), "was recovered at") {
+		// Two rules stop such a node. The second applies too if the recovery came over a second after the last write.
+		outnumbered := errors.Is(m.err, eventlog.ErrRemoved) && strings.Contains(m.said(), "was recovered at")
+		superseded := m.err != nil && strings.Contains(m.err.Error(), "was recovered while it was off")
+		if !outnumbered && !superseded {
 			t.Fatalf("%s stops with %v", m.ip, m.err)
 		}
 	}
