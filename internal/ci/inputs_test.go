@@ -79,14 +79,18 @@ func TestStrayPacketsFail(t *testing.T) {
 	c := newCheckout(t, map[string]string{
 		"local/a_test.go": send("127.0.0.1:9"), "v4/a_test.go": send("198.51.100.7:9"), "v6/a_test.go": send("[2001:db8::7]:9"),
 		"dns/a_test.go": sample(`go net.LookupHost("keelson.test.")
-			for arp := []byte{}; !strings.Contains(string(arp), "192.0.2.53"); arp, _ = os.ReadFile("/proc/net/arp") {}`),
+			for sent := 0; sent == 0; {
+				devices, _ := os.ReadFile("/proc/net/dev")
+				_, counters, _ := strings.Cut(string(devices), "eth0:")
+				sent = strings.Compare(strings.Fields(counters)[9], "0")
+			}`),
 	})
 	const test = ".ci/gotest -vet=off -timeout=3m "
 	c.sh(0, test+"./local")
-	c.sh(70, test+"./v4", "198.51.100.7")
-	c.sh(70, test+"./v4", "198.51.100.7") // Go has cached the test as passed
-	c.sh(70, test+"./dns", "192.0.2.53")
+	c.sh(70, test+"./v4", "packets were sent")
+	c.sh(70, test+"./v4", "packets were sent") // Go has cached the test as passed
+	c.sh(70, test+"./dns", "packets were sent")
 	if strings.Contains(c.sh(0, "ls /proc/sys/net"), "ipv6") {
-		c.sh(70, test+"./v6", "2001:db8::7")
+		c.sh(70, test+"./v6", "packets were sent")
 	}
 }
