@@ -79,6 +79,13 @@ func TestRestoreOutranksSleepers(t *testing.T) {
 	c.start().serves()
 	b.serves()
 	a.join(a).start()
+	testaid.Eventually(t, "the restored node founds its cluster", func() bool {
+		if closed(a.ended) { // an old node has called before that, so it has refused to choose, and systemd restarts it
+			a.refuses("other nodes still have the old data")
+			a.start()
+		}
+		return a.running.Load() != nil
+	})
 	b.refuses("recovered while it was off")
 	c.refuses("recovered while it was off")
 	a.serves().put("later")
