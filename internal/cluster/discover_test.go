@@ -76,9 +76,11 @@ func TestOpenDiscovers(t *testing.T) {
 	}
 	at := free.Addr().(*net.TCPAddr)
 	_ = free.Close()
+	const other = "127.0.0.9" // the node calls it, and would ask the real name server for a name
+	port := uint16(at.Port)
 	dns = records{
-		srv:   map[string][]*net.SRV{"_etcd-server._tcp.example": {{Target: "a.example.", Port: uint16(at.Port)}, {Target: "b.example.", Port: uint16(at.Port)}}}, //nolint:gosec // a port
-		hosts: map[string]string{"a.example": "127.0.0.1", "b.example": "127.0.0.9"},
+		srv:   map[string][]*net.SRV{"_etcd-server._tcp.example": {{Target: "a.example.", Port: port}, {Target: other, Port: port}}},
+		hosts: map[string]string{"a.example": "127.0.0.1", other: other},
 	}
 	urls := []string{"http://" + at.String()}
 	n, err := Open(t.Context(), t.TempDir(), &driver.Config{

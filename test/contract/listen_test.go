@@ -109,6 +109,7 @@ func health(ctx context.Context, dir, url string) error {
 		}
 	}
 	address = strings.TrimSuffix(address, "/")
+	address = strings.Replace(address, "example.com", "127.0.0.1", 1) // a server that accepted the name could only listen here
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, address)
 	}}
