@@ -42,14 +42,7 @@ func TestSimulation(t *testing.T) {
 		}
 		return
 	}
-	switch {
-	case !tier.Runs("gate") || tier.Racing():
-		explore(t, 20)
-	case !tier.Runs("full"):
-		explore(t, 150)
-	default:
-		explore(t, 300)
-	}
+	explore(t, uint64(tier.Cases(300, 20)))
 }
 
 func TestSimulationForAnHour(t *testing.T) {
