@@ -42,8 +42,8 @@ kine-programs: etcd-programs
 $(PLAIN) $(MODULES) $(SCHEDULED) suites etcdctl differential crash upgrade storage: | etcd-programs
 apiserver harness argocd browser controllers controlplanes controlplanes-kills controlplanes-year failovers flux gray helm kine \
 	managed noise patroni: | kube-programs
-docs kine suites transfer: | kine-programs
 ifneq ($(KEELSON_TIER),gate)
+docs kine suites transfer: | kine-programs
 docs suites: | kube-programs
 endif
 

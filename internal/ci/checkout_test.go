@@ -28,8 +28,8 @@ func newCheckout(t *testing.T, files map[string]string) *checkout {
 		return regexp.MustCompile(`^(KEELSON_|RAPID_|GIT_|MAKE)`).MatchString(variable)
 	})
 	c.env = append(c.env, "KEELSON_CACHE="+t.TempDir(), "PATH="+c.programs+":"+os.Getenv("PATH"))
-	real := []string{".ci/gotest", ".ci/isolated", ".ci/release", ".ci/run", ".ci/stale", ".ci/tests"}
-	for _, name := range append(real, "internal/ci/main.go", "internal/ci/inputs.go", "internal/ci/passed.go") {
+	scripts := []string{".ci/gotest", ".ci/isolated", ".ci/release", ".ci/run", ".ci/stale", ".ci/tests"}
+	for _, name := range append(scripts, "internal/ci/main.go", "internal/ci/inputs.go", "internal/ci/passed.go") {
 		c.write(name, c.read(testaid.Path(name)))
 	}
 	versions := regexp.MustCompile(`(?m)^(go|toolchain) .*\n`).FindAllString(c.read(testaid.Path("go.mod")), -1)

@@ -62,7 +62,9 @@ func isInput(name, module string) bool {
 	dir, file := filepath.Split(name)
 	inModule := module == "." || strings.HasPrefix(name, module+"/")
 	switch {
-	case name == passedFile:
+	case name == passedFile, name == jobsFile:
+		return false
+	case module == "." && (strings.HasPrefix(name, "test/") || strings.HasPrefix(name, "bench/")): // it runs nothing of those modules
 		return false
 	case strings.Contains("/"+dir, "/testdata/"):
 		isTranscript := filepath.Ext(file) == ".txt" && startsUpper(name[strings.LastIndex(name, "testdata/")+len("testdata/"):])

@@ -14,7 +14,7 @@ func sample(body string) string {
 	return `package sample
 import ("net"; "os"; "os/exec"; "strings"; "testing")
 var _, _, early = net.Dial, exec.Command, os.Getenv("KEELSON_EARLY")
-func Test(t *testing.T) {
+	func Test(t *testing.T) {
 	check := func(text []byte, err error) { if err != nil || strings.Contains(string(text), "bad") { t.Error(string(text), err) } }
 	check([]byte(early), nil)
 	` + body + "\n}\n"
@@ -58,7 +58,7 @@ func TestCacheHidesNoChange(t *testing.T) {
 	c.sh(0, root)
 	c.sh(1, "KEELSON_EARLY=bad! "+root, "bad!")
 
-	for _, unread := range []string{"docs/other.md", "b/b.go", "b/testdata/Other.txt", passedFile} {
+	for _, unread := range []string{"docs/other.md", "b/b.go", "b/testdata/Other.txt", "test/Makefile", passedFile} {
 		c.write(unread, "changed")
 	}
 	c.commit()
