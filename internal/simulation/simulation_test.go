@@ -42,16 +42,18 @@ func TestSimulation(t *testing.T) {
 		}
 		return
 	}
-	explore(t, uint64(tier.Cases(300, 20)))
+	explore(t.Context(), t, uint64(tier.Cases(300, 20)))
 }
 
 func TestSimulationForAnHour(t *testing.T) {
 	tier.Scheduled(t, "simulation")
-	explore(t, 6000)
+	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Minute) // a slow machine plays fewer, so that the part fits into an hour
+	defer cancel()
+	explore(ctx, t, 6000)
 }
 
-// explore plays plans on two cores until one fails in a new way.
-func explore(t *testing.T, count uint64) {
+// explore plays plans on two cores until one fails in a new way. It begins none after ctx has ended.
+func explore(ctx context.Context, t *testing.T, count uint64) {
 	seed := testaid.Seed(t, 1)
 	if text := os.Getenv("KEELSON_INCIDENTS"); text != "" {
 		count = must(strconv.ParseUint(text, 10, 64))
@@ -63,7 +65,7 @@ func explore(t *testing.T, count uint64) {
 	next := func() (p plan, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if begun >= count || failed != nil {
+		if begun >= count || failed != nil || ctx.Err() != nil {
 			return p, false
 		}
 		p = randomPlan(seed, int(min(planLength, count-begun)))
