@@ -19,7 +19,7 @@ AS_BUILT := CGO_ENABLED=0 GOFLAGS="$$(go env GOFLAGS) -trimpath $(TAGS) '-gcflag
 # The timeout is for a whole package. In the full tier, several take over 30 minutes beside another job.
 TEST_FLAGS := -vet=off -parallel 4 -timeout $(if $(filter gate,$(KEELSON_TIER)),30m,90m) $(if $(V),-v)
 # Tests have no network, so their targets build their programs first. CACHED_GOTEST repeats only the packages whose inputs have changed.
-CACHED_GOTEST := $(AS_BUILT) $(ROOT)/.ci/gotest $(TEST_FLAGS)
+CACHED_GOTEST := $(AS_BUILT) '$(ROOT)/.ci/gotest' $(TEST_FLAGS)
 GOTEST := $(CACHED_GOTEST) -count=1
 # These tests build packages or a Debian system, and so download from the package registries.
 ONLINE_GOTEST := $(AS_BUILT) go test $(TEST_FLAGS) -count=1

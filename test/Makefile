@@ -133,7 +133,7 @@ storage:
 kine:
 	$(call prebuild,kine-0.17 kine-oldest etcd-3.5)
 	$(GOTEST) -v ./transfer
-	cd embedding && $(ROOT)/.ci/gotest $(TEST_FLAGS) -count=1 . # kine needs cgo
+	cd embedding && ../../.ci/gotest $(TEST_FLAGS) -count=1 . # kine needs cgo
 
 # KEELSON_K0S names a directory with the program k0s, and any programs that it does not embed.
 k0s:
@@ -208,7 +208,7 @@ KEELSON_ARGOCD_BIN ?= $(KEELSON_CACHE)/argocd-$(ARGOCD_VERSION)/bin
 
 # Argo CD serves its metrics on all addresses, so the tests need their own network, which takes root.
 argocd: $(KEELSON_ARGOCD_BIN)
-	$(ROOT)/.ci/isolated true
+	../.ci/isolated true
 	cd apiserver && KEELSON_ARGOCD_BIN=$< $(GOTEST) $(call marked,$@) .
 
 $(KEELSON_CACHE)/argocd-%/bin:

@@ -2,7 +2,7 @@
 //
 //	ci inputs MODULE       prints a digest of what the module's tests can read without Go's test cache noticing
 //	ci stale               prints the parts of jobs that are behind, the furthest first, each with its minutes
-//	ci record PART COMMIT  notes in .ci/passed that a part has passed
+//	ci record PART COMMIT  notes in .ci/passed that a part has passed on a commit, or with "failed" that it has not
 //	ci releasable          fails unless every job has passed on the product code of HEAD
 package main
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,17 +22,21 @@ const (
 	passedHeader = "# Each job, and the last commit on which it passed. Parts that have passed since then follow. .ci/run writes this file.\n"
 )
 
-// notProduct selects everything but the product code. A file that is on no list counts as product code.
-var notProduct = []string{
-	":!*_test.go", ":!*/testdata/*", ":!*.md", ":!.ci", ":!.github", ":!.golangci.yml", ":!bench", ":!docs", ":!test",
-	":!internal/ci", ":!internal/simulation", ":!internal/testaid",
+var (
+	commitID   = regexp.MustCompile(`^[0-9a-f]{7,40}$`)
+	notProduct = regexp.MustCompile(`_test\.go$|/testdata/|\.md$|^(\.ci|\.github|bench|docs|test|internal/(ci|simulation|testaid))/|^\.golangci`)
+)
+
+// isProduct reports whether a file can affect a release. A file that is on no list can.
+func isProduct(name string) bool {
+	return !notProduct.MatchString(name) || strings.HasPrefix(name, "test/tools/etcd/") // the image has its etcdctl and etcdutl
 }
 
 // part is the smallest piece of a job that can run alone.
 type part struct {
 	job, name, minutes string
 
-	passed         string // a commit, or never
+	passed         string // a commit, "never", or "failed" if the last run has
 	behind         int    // how many commits HEAD has that passed lacks
 	productChanged bool
 }
@@ -61,7 +66,7 @@ func readParts() (parts []part, _ error) {
 	ofJob, ofPart := map[string]string{}, map[string]string{}
 	for _, row := range records {
 		if len(row) < 2 {
-			return nil, fmt.Errorf("%s: the line %q has no commit", passedFile, row[0])
+			return nil, fmt.Errorf("%s: the line %q has no commit: after a merge conflict, keep one line for each job", passedFile, row[0])
 		}
 		ofJob[row[0]] = row[1]
 		for _, later := range row[2:] {
@@ -82,23 +87,35 @@ func readParts() (parts []part, _ error) {
 	return parts, nil
 }
 
-// setPassed compares a commit with HEAD. One that this clone lacks, or that had no such part, proves nothing.
+// setPassed compares a commit with HEAD.
 func (p *part) setPassed(commit string) error {
 	p.passed, p.behind, p.productChanged = commit, math.MaxInt, true
-	if _, err := git("grep", "--quiet", "--fixed-strings", " "+p.name+" ", commit, "--", jobsFile); err != nil {
-		return nil //nolint:nilerr // the part is then as far behind as can be
+	if !p.existedIn(commit) {
+		return nil
 	}
 	count, err := git("rev-list", "--count", commit+"..HEAD", "--", ":!"+passedFile)
 	if err != nil {
 		return err
 	}
-	changed, err := git(append([]string{"diff", "--name-only", commit, "HEAD", "--"}, notProduct...)...)
+	changed, err := git("diff", "--name-only", "--no-renames", commit, "HEAD")
 	if err != nil {
 		return err
 	}
-	p.productChanged = changed != ""
+	p.productChanged = changed != "" && slices.ContainsFunc(strings.Split(changed, "\n"), isProduct)
 	p.behind, err = strconv.Atoi(count)
 	return err
+}
+
+// existedIn reports whether a commit has the part, and precedes HEAD. Other clones lack a commit that a rebase has replaced.
+func (p *part) existedIn(commit string) bool {
+	if !commitID.MatchString(commit) {
+		return false
+	}
+	if _, err := git("merge-base", "--is-ancestor", commit, "HEAD"); err != nil {
+		return false
+	}
+	_, err := git("grep", "--quiet", "--fixed-strings", " "+p.name+" ", commit, "--", jobsFile)
+	return err == nil
 }
 
 // furthestFirst puts the parts that block a release before those that have only missed changes of tests and pages.
@@ -137,11 +154,12 @@ func checkReleasable() error {
 	var behind strings.Builder
 	for _, p := range parts {
 		if p.productChanged {
-			fmt.Fprintf(&behind, "  .ci/run %-24s # of the job %s; last pass: %s\n", p.name, p.job, p.passed)
+			fmt.Fprintf(&behind, "  .ci/run %-24s # of the job %s; last result: %s\n", p.name, p.job, p.passed)
 		}
 	}
 	if behind.Len() > 0 {
-		return errors.New("these have not passed on this product code:\n" + behind.String() + "Run them, and commit " + passedFile + ".")
+		return errors.New("these have not passed on this product code:\n" + behind.String() +
+			"Run them, and commit " + passedFile + ". In a shallow clone, run git fetch --unshallow first.")
 	}
 	return nil
 }
