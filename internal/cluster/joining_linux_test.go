@@ -409,7 +409,7 @@ func TestClusterSize(t *testing.T) {
 	all := newMachines(t, 3)
 	a, b, c := all[0], all[1], all[2]
 	for _, m := range all {
-		m.cfg.Cluster.Join, m.cfg.Cluster.ClusterSize = []string{"https://nodes.test:" + peerPort}, 3
+		m.cfg.Cluster.Join, m.cfg.Cluster.ClusterSize = []string{"https://nodes.invalid:" + peerPort}, 3
 	}
 	b.startAlone().put("b")
 	c.startAlone().put("k")

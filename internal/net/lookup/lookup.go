@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -74,6 +75,9 @@ func (r *resolver) await(ctx context.Context, addresses []string) error {
 func (r *resolver) host(ctx context.Context, host string) ([]string, error) {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return []string{host}, nil
+	}
+	if strings.HasSuffix(strings.ToLower(strings.TrimSuffix(host, ".")), ".invalid") { // a placeholder, which never exists (RFC 6761)
+		return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
 	}
 	r.mu.Lock()
 	n := r.names[host]

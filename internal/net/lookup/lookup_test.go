@@ -140,3 +140,16 @@ func TestDialAny(t *testing.T) {
 		})
 	}
 }
+
+// TestInvalidIsNotLookedUp: while two members swap addresses, one of them has such a name.
+func TestInvalidIsNotLookedUp(t *testing.T) {
+	r := &resolver{names: map[string]*name{}, lookup: func(_ context.Context, host string) ([]string, error) {
+		return []string{"192.0.2.1"}, nil // as a search domain with a wildcard does
+	}}
+	for host, isLookedUp := range map[string]bool{"3f.invalid": false, "3F.INVALID.": false, "invalid.example": true, "notinvalid": true} {
+		_, err := r.host(t.Context(), host)
+		if dns, _ := errors.AsType[*net.DNSError](err); isLookedUp != (err == nil) || err != nil && !dns.IsNotFound {
+			t.Errorf("%s: %v", host, err)
+		}
+	}
+}
