@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -88,7 +89,12 @@ func TestTornRaftLog(t *testing.T) {
 			victim.Kill()
 			edit(t, newest(t, victim.dataFile("raft", "wal", "*.wal")), func(wal []byte) []byte {
 				begins := records(wal)
-				return tear(wal, begins[len(begins)-1], rnd)
+				last, end := begins[len(begins)-2], begins[len(begins)-1]
+				// A kill can end a write at a page's end. No power cut writes another record behind one that is torn.
+				if page := (end - 1) / os.Getpagesize() * os.Getpagesize(); page > last && len(bytes.Trim(wal[page:end], "\x00")) == 0 {
+					return wal
+				}
+				return tear(wal, end, rnd)
 			})
 			victim.Restart()
 			c.serve("a torn raft log of "+victim.name, c.nodes...)
