@@ -24,7 +24,8 @@ const (
 
 var (
 	commitID   = regexp.MustCompile(`^[0-9a-f]{7,40}$`)
-	notProduct = regexp.MustCompile(`_test\.go$|/testdata/|\.md$|^(\.ci|\.github|bench|docs|test|internal/(ci|simulation|testaid))/|^\.golangci`)
+	notProduct = regexp.MustCompile(`_test\.go$|/testdata/|\.md$|` +
+		`^(\.ci|\.github|bench|docs|test|internal/(ci|simulation|testaid))/|^\.golangci`)
 )
 
 // isProduct reports whether a file can affect a release. A file that is on no list can.
